@@ -4,7 +4,7 @@ export PYTHONSAFEPATH := 1
 unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
-SOURCES := package/src ledger/src kube/src features/src topics/src core/src operator/src components/src pipelines/src monitor/src streams/src client/src sdk/src cli/src
+SOURCES := package/src ledger/src kube/src features/src topics/src ui/src core/src operator/src components/src pipelines/src monitor/src streams/src client/src sdk/src console/src cli/src
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh
@@ -66,7 +66,7 @@ lint: environments ## Check style, imports and types
 	$(RUN) shellcheck --external-sources --check-sourced tools/node/node tools/bootstrap.sh tools/timed.sh .ci/run \
 	  tools/images/build tools/images/lock tools/images/sync tests/images/stand-ins/build helm/kind/*.sh tools/stack-up.sh \
 		helm/postgresql/files/prepare.sh helm/object-store/files/users.sh helm/kfp/files/databases.sh \
-		helm/sluice/files/postgresql-clients.sh helm/valkey/files/valkey.sh tools/valkey.sh tools/release/push tools/release/package-chart
+		helm/sluice/files/postgresql-clients.sh helm/valkey/files/valkey.sh tools/valkey.sh tools/chromium.sh tools/release/push tools/release/package-chart
 	$(SUBMAKE) type
 
 type: environments ## Check the types of the workspace, in one run of mypy
@@ -116,6 +116,7 @@ debian-programs: environments
 	.venv/bin/python -P tests/support/spark/install.py
 	PYTHONPATH=tests .venv/bin/python -m support.kafka.install
 	sh tools/valkey.sh
+	sh tools/chromium.sh
 
 snapshots: environments integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
 	$(PYTEST) --rewrite --prune -n $$((2 * $(CORES))) --maxprocesses 6 --ignore tests/e2e --ignore tests/images

@@ -15,6 +15,7 @@ COPY ledger/ ledger/
 COPY kube/ kube/
 COPY features/ features/
 COPY topics/ topics/
+COPY ui/ ui/
 COPY core/ core/
 COPY operator/ operator/
 COPY components/ components/
@@ -23,6 +24,7 @@ COPY monitor/ monitor/
 COPY streams/ streams/
 COPY client/ client/
 COPY sdk/ sdk/
+COPY console/ console/
 COPY cli/ cli/
 COPY serving/ serving/
 RUN --mount=type=cache,target=/var/cache/uv \

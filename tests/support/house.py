@@ -17,6 +17,7 @@ UNITS = (
     "kube",
     "features",
     "topics",
+    "ui",
     "core",
     "operator",
     "components",
@@ -26,6 +27,7 @@ UNITS = (
     *OWN_LOCKS,
     "client",
     "sdk",
+    "console",
     "cli",
 )
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)

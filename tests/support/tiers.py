@@ -17,6 +17,7 @@ FOLDERS = {
     "e2e": ("e2e", "images"),
     "integration": (
         "apiserver",
+        "browser",
         "charts",
         "contracts/doctor",
         "contracts/engine",

@@ -9,7 +9,12 @@ from sluice.services.notices import Listener, listen_to_process
 from typer.core import TyperGroup
 
 TASKS = {
-    "Commands": ("demo", "init", "train"),  # scripts that read the help look for this heading
+    "Commands": (
+        "demo",
+        "init",
+        "train",
+        "console",
+    ),  # scripts that read the help look for this heading
     "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features", "ci"),
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
     "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),

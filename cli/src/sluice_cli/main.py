@@ -13,6 +13,7 @@ from sluice_cli.commands import (
     audit,
     backup,
     ci,
+    console,
     demo,
     doctor,
     erase,
@@ -77,7 +78,7 @@ for command in (
     *(project.init, project.train, runs.runs, verify.verify),
     *(local.up, local.down, local.apply, local.delete),
     *(approvals.approvals, approvals.approve, approvals.reject, approvals.revoke),
-    approvals.override,
+    *(approvals.override, console.console),
     *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
     *(rehearse.rehearse, doctor.doctor, erase.erase, demo.demo, task.task, storage.gc),
 ):

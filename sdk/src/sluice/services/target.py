@@ -3,9 +3,23 @@
 import shlex
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
 
 HOME = Path(".sluice")
 DEFAULT_WORKSPACE = Path("build/sluice")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Session:
+    """A login to a cluster that several operations share."""
+
+    api: "KubernetesClient"
+    namespace: str
+    """The namespace of a target that selects none."""
+    context: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,11 +32,13 @@ class Target:
     namespace: str = ""
     is_home_given: bool = field(default=False, compare=False)
     """Whether the user specified the state directory, with --home or SLUICE_HOME."""
+    session: Session | None = field(default=None, repr=False)
+    """The login to use instead of the kubeconfig."""
 
     @property
     def is_cluster(self) -> bool:
         """Whether the target is a cluster."""
-        return bool(self.kubeconfig or self.context or self.namespace)
+        return bool(self.kubeconfig or self.context or self.namespace or self.session)
 
     def format_command(self, *words: str) -> str:
         """Return a shell-quoted `sluice` command for the same target."""

@@ -72,15 +72,22 @@ def log_in(target: Target) -> tuple[KubernetesClient, str, str]:
     Raises:
         ClusterError: The login failed, or the namespace is not a valid name.
     """
-    if target.namespace and not _NAMESPACE.fullmatch(target.namespace):
-        raise ClusterError(
-            f"{target.namespace!r} is not a valid namespace name; use lower-case letters, digits"
-            " and hyphens",
-            code="InvalidName",
-        )
+    if target.namespace:
+        check_namespace(target.namespace)
+    if session := target.session:
+        return session.api, target.namespace or session.namespace, session.context
     configuration = login(target.kubeconfig, target.context)
     namespace = target.namespace or default_namespace(target.kubeconfig, target.context)
     return KubernetesClient(configuration, OPTIONS), namespace, configuration.context
+
+
+def check_namespace(name: str) -> None:
+    """Raise `ClusterError` if a name is not valid for a namespace."""
+    if not _NAMESPACE.fullmatch(name):
+        raise ClusterError(
+            f"{name!r} is not a valid namespace name; use lower-case letters, digits and hyphens",
+            code="InvalidName",
+        )
 
 
 class ClusterInstallation:

@@ -1,0 +1,74 @@
+"""Describes errors for pages, and reads from services that may be unavailable."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from http import HTTPStatus
+from threading import BoundedSemaphore
+from typing import Final, Literal, TypeVar, get_args
+
+from sluice import errors
+from sluice.services.error_classes import choose_error_class
+from sluice.services.error_messages import KNOWN_ERRORS, format_message
+
+Result = TypeVar("Result")
+Backend = Literal["ledger", "model registry", "online store"]
+_SLOTS: Final = {name: BoundedSemaphore(6) for name in get_args(Backend)}
+"""Together they are fewer than the server's 40 threads, so a hung service cannot block Abort."""
+_WAIT_SECONDS: Final = 1.0
+_STATUSES: Final[dict[type[Exception], HTTPStatus]] = {
+    errors.NotFoundError: HTTPStatus.NOT_FOUND,
+    errors.AccessError: HTTPStatus.FORBIDDEN,
+    errors.UnavailableError: HTTPStatus.SERVICE_UNAVAILABLE,
+    errors.InvalidInputError: HTTPStatus.BAD_REQUEST,
+}
+_TITLES: Final = {
+    HTTPStatus.BAD_REQUEST: "The request is not valid",
+    HTTPStatus.UNAUTHORIZED: "You are not logged in",
+    HTTPStatus.FORBIDDEN: "You do not have access",
+    HTTPStatus.NOT_FOUND: "Not found",
+    HTTPStatus.CONFLICT: "Nothing was changed",
+    HTTPStatus.SERVICE_UNAVAILABLE: "A service is unavailable",
+}
+
+
+class RefusalError(Exception):
+    """The console refuses a request. The message is shown to the user."""
+
+    def __init__(self, status: HTTPStatus, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """An error, as a page shows it."""
+
+    status: HTTPStatus
+    message: str
+    code: str = ""
+
+    @property
+    def title(self) -> str:
+        """The heading for the error."""
+        return _TITLES.get(self.status, "The request failed")
+
+
+def describe_error(error: Exception) -> Problem:
+    """Return the problem for a `RefusalError` or one of `KNOWN_ERRORS`."""
+    if isinstance(error, RefusalError):
+        return Problem(error.status, str(error))
+    code = getattr(error, "code", "")
+    kind = type(error) if isinstance(error, errors.SluiceError) else choose_error_class(error, code)
+    return Problem(_STATUSES.get(kind, HTTPStatus.BAD_GATEWAY), format_message(error), code)
+
+
+def try_backend(backend: Backend, call: Callable[[], Result]) -> Result | Problem:
+    """Call a service other than the API server. Return its error, so the page can show the rest."""
+    if not _SLOTS[backend].acquire(timeout=_WAIT_SECONDS):
+        return Problem(HTTPStatus.SERVICE_UNAVAILABLE, f"The {backend} is not responding.")
+    try:
+        return call()
+    except KNOWN_ERRORS as error:
+        return describe_error(error)
+    finally:
+        _SLOTS[backend].release()

@@ -1,0 +1,5 @@
+"""The approval screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

@@ -1,0 +1,5 @@
+"""The audit screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

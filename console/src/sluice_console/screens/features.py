@@ -1,0 +1,5 @@
+"""The features screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

@@ -1,0 +1,5 @@
+"""The history screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

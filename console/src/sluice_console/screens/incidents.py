@@ -1,0 +1,5 @@
+"""The incidents screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

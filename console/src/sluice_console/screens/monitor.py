@@ -1,0 +1,5 @@
+"""The monitor screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

@@ -1,0 +1,5 @@
+"""The review screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

@@ -1,0 +1,5 @@
+"""The rollout screen."""
+
+from fastapi import APIRouter
+
+router = APIRouter()

@@ -1,0 +1,68 @@
+"""Runs the console on loopback, in a thread of this process."""
+
+import errno
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from threading import Thread
+from typing import Final
+
+import uvicorn
+from sluice.errors import InvalidInputError
+from sluice.services.access import share_login
+from sluice.services.target import Target
+
+from sluice_console.app import create_app
+from sluice_console.login import SecretLogin
+
+DEFAULT_PORT: Final = 9080
+_SHUTDOWN_SECONDS: Final = 2
+
+
+@contextmanager
+def serve_console(target: Target, port: int | None = None) -> Iterator[str]:
+    """Serve the console during the block, and yield its address, which contains the secret.
+
+    Args:
+        target: The installation to show.
+        port: The port on 127.0.0.1. By default it is 9080, or a free one if that is in use.
+
+    Raises:
+        InvalidInputError: The requested port is not available.
+        ClusterError: The kubeconfig is not usable.
+    """
+    login = SecretLogin(share_login(target))
+    config = uvicorn.Config(
+        create_app(login),
+        log_config=None,
+        access_log=False,  # it would contain the secret
+        server_header=False,
+        proxy_headers=False,
+        lifespan="off",
+        ws="none",
+        timeout_graceful_shutdown=_SHUTDOWN_SECONDS,
+    )
+    server = uvicorn.Server(config)
+    with _listen(port) as listener:
+        thread = Thread(target=server.run, args=([listener],), name="console", daemon=True)
+        address = f"http://127.0.0.1:{listener.getsockname()[1]}/?token={login.secret}"
+        thread.start()
+        try:
+            yield address
+        finally:
+            server.should_exit = True
+            thread.join(_SHUTDOWN_SECONDS + 1)
+
+
+def _listen(port: int | None) -> socket.socket:
+    try:
+        listener = socket.create_server(("127.0.0.1", DEFAULT_PORT if port is None else port))
+    except OSError as error:
+        if port is None:
+            return _listen(0)
+        cause = "is in use" if error.errno == errno.EADDRINUSE else "is not available"
+        raise InvalidInputError(
+            f"port {port} {cause}; omit --port to use a free one", code="PortTaken"
+        ) from None
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listener

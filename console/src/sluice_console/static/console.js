@@ -1,0 +1,141 @@
+// Refreshes the page in place, shows the age of stale data, and copies commands.
+"use strict";
+
+const TIMEOUT_MS = 20_000;
+const GRACE_MS = 4_000; // how late a refresh can be before the data counts as stale
+const FIELDS = new Set(["INPUT", "TEXTAREA", "SELECT"]);
+
+const main = document.querySelector("main");
+const banner = document.getElementById("stale");
+const toggle = document.getElementById("live");
+const interval = 1000 * Number(main.dataset.refresh);
+const state = { tag: "", loadedAt: Date.now(), askedAt: Date.now(), busy: false, paused: false, cause: "" };
+
+const keyOf = (node) => node.getAttribute?.("id");
+
+function patch(current, next) {
+  if (current.nodeType !== Node.ELEMENT_NODE) {
+    if (current.nodeValue !== next.nodeValue) current.nodeValue = next.nodeValue;
+  } else if (FIELDS.has(current.nodeName)) {
+    // Hidden fields are kept too, so a form stays bound to the revision that the user saw.
+    current.disabled = next.disabled;
+  } else if (!current.isEqualNode(next)) {
+    for (const name of new Set([...current.getAttributeNames(), ...next.getAttributeNames()])) {
+      const value = next.getAttribute(name);
+      if (name === "open" || value === current.getAttribute(name)) continue;
+      if (value === null) current.removeAttribute(name);
+      else current.setAttribute(name, value);
+    }
+    patchChildren(current, next);
+  }
+}
+
+function patchChildren(parent, next) {
+  const wanted = [...next.childNodes];
+  const keys = new Set(wanted.map(keyOf));
+  const keyed = new Map();
+  for (const child of [...parent.children].filter(keyOf)) {
+    if (keys.has(keyOf(child))) keyed.set(keyOf(child), child);
+    else child.remove();
+  }
+  let cursor = parent.firstChild;
+  const dropCursor = () => {
+    const old = cursor;
+    cursor = old.nextSibling;
+    old.remove();
+  };
+  for (const node of wanted) {
+    const match = keyOf(node) ? keyed.get(keyOf(node)) : cursor && !keyOf(cursor) && cursor;
+    keyed.delete(keyOf(node));
+    if (match?.nodeName !== node.nodeName || match.name !== node.name) {
+      parent.insertBefore(node, cursor);
+      continue;
+    }
+    while (cursor !== match && !keyOf(cursor)) dropCursor();
+    if (cursor === match) cursor = cursor.nextSibling;
+    else parent.insertBefore(match, cursor);
+    patch(match, node);
+  }
+  while (cursor) dropCursor();
+}
+
+function show(page) {
+  const focused = document.activeElement;
+  document.title = page.title;
+  patchChildren(main, page.querySelector("main"));
+  if (focused !== document.activeElement) {
+    (focused.isConnected ? focused : document.getElementById(keyOf(focused)))?.focus({ preventScroll: true });
+  }
+}
+
+// Returns why the page could not be refreshed, or an empty string.
+async function load() {
+  const response = await fetch(location.href, {
+    headers: { "Sluice-Refresh": "1", ...(state.tag && { "If-None-Match": state.tag }) },
+    redirect: "manual",
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
+  if (response.status === 304) return "";
+  if (response.status === 401 || response.type === "opaqueredirect") {
+    return "Your session has expired. Reload the page to log in again.";
+  }
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (!page.querySelector("main[data-refresh]")) return `The server responded with status ${response.status}.`;
+  if (response.status >= 500) return page.getElementById("cause").textContent;
+  if (response.ok && "problem" in main.dataset) location.reload();
+  else show(page);
+  state.tag = response.headers.get("ETag");
+  return "";
+}
+
+async function refresh() {
+  const askedAt = Date.now();
+  Object.assign(state, { busy: true, askedAt });
+  state.cause = await load().catch(() => "The console is unreachable.");
+  if (!state.cause) state.loadedAt = askedAt;
+  state.busy = false;
+  showAge();
+}
+
+function showAge() {
+  const isLate = state.busy && Date.now() - state.askedAt > GRACE_MS;
+  const isOld = Date.now() - state.loadedAt > interval + TIMEOUT_MS;
+  const cause = state.paused ? "Updates are paused." : state.cause || (isLate || isOld ? "Waiting for a response." : "");
+  banner.hidden = !cause || "problem" in main.dataset;
+  document.body.classList.toggle("is-stale", !banner.hidden && !state.paused);
+  const seconds = Math.round((Date.now() - state.loadedAt) / 1000);
+  const age = seconds < 120 ? `${seconds} second${seconds === 1 ? "" : "s"}` : `${Math.floor(seconds / 60)} minutes`;
+  banner.querySelector(".title").textContent = `This data is ${age} old.`;
+  const reason = banner.querySelector("[role=status]");
+  if (reason.textContent !== cause) reason.textContent = cause;
+}
+
+function tick() {
+  if (document.hidden) return;
+  if (!state.busy && !state.paused && Date.now() - state.askedAt >= interval) refresh();
+  showAge();
+}
+
+document.documentElement.classList.add("scripted");
+if (interval) {
+  setInterval(tick, 200);
+  toggle.hidden = false;
+  toggle.addEventListener("click", () => {
+    state.paused = !state.paused;
+    toggle.textContent = state.paused ? "Resume updates" : "Pause updates";
+  });
+}
+
+document.addEventListener("click", async ({ target }) => {
+  if (!target.matches("[data-copy]")) return;
+  getSelection().selectAllChildren(target.previousElementSibling);
+  await navigator.clipboard?.writeText(target.previousElementSibling.textContent).catch(() => {});
+});
+
+// The server also ignores a repeated form, so this only saves the second request.
+let submittedAt = 0;
+document.addEventListener("submit", (event) => {
+  if (event.target.method !== "post") return;
+  if (Date.now() - submittedAt < 2000) event.preventDefault();
+  else submittedAt = Date.now();
+});

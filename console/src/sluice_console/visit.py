@@ -1,0 +1,111 @@
+"""What a screen needs from a request: the user's rights, the submitted form, and the templates."""
+
+import secrets
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Annotated, Any, Final, Literal
+from urllib.parse import parse_qsl, quote, unquote
+
+from fastapi import Depends, Request
+from sluice.services.access import Access, Right
+from sluice.services.target import Target
+from starlette.concurrency import run_in_threadpool
+from starlette.responses import RedirectResponse, Response
+
+from sluice_console.login import Login, is_equal
+from sluice_console.problems import RefusalError
+from sluice_console.rendering import render_page
+
+Tone = Literal["good", "bad", "warn", "plain"]
+MAX_FORM_BYTES: Final = 64 * 1024
+_MAX_NOTICE_BYTES: Final = 1200
+"""Percent-encoded, this many bytes still fit in a cookie."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Visit:
+    """One authenticated request. For a POST, the CSRF token has been checked."""
+
+    request: Request
+    login: Login
+    access: Access
+    csrf_token: str
+    form: dict[str, str] = field(default_factory=dict)
+
+    def require(self, right: Right, namespace: str, name: str = "") -> Target:
+        """Return the installation of a namespace, with the user's credentials.
+
+        Raises:
+            RefusalError: The user lacks the right there.
+        """
+        if denial := self.access.find_denial(right, namespace, name):
+            raise RefusalError(HTTPStatus.FORBIDDEN, denial)
+        return self.access.select(namespace)
+
+    def render(
+        self, template: str, *, status: HTTPStatus = HTTPStatus.OK, **context: Any
+    ) -> Response:
+        """Render a page, with the notice that a previous action left."""
+        is_refresh = "sluice-refresh" in self.request.headers
+        stored = "" if is_refresh else self.request.cookies.get(self._name_cookie("notice"), "")
+        tone, _, text = unquote(stored).partition(" ")
+        notice = (tone, text) if tone in {"good", "bad", "warn", "plain"} else None
+        common = {"visit": self, "user": self.access.user, "notice": notice}
+        response = render_page(self.request, template, status, context | common)
+        if self.request.cookies.get(self._name_cookie("csrf")) != self.csrf_token:
+            self._set_cookie(response, "csrf", self.csrf_token, None)
+        if stored:
+            self._set_cookie(response, "notice", "", 0)
+        return response
+
+    def redirect(self, address: str, tone: Tone = "plain", notice: str = "") -> Response:
+        """Respond to a form with another page, which shows the notice once."""
+        response = RedirectResponse(address, HTTPStatus.SEE_OTHER)
+        if notice:
+            text = f"{tone} {notice}".encode(errors="replace")
+            cut = text if len(text) <= _MAX_NOTICE_BYTES else text[:_MAX_NOTICE_BYTES] + b"..."
+            self._set_cookie(response, "notice", quote(cut, safe=""), 60)
+        return response
+
+    def _name_cookie(self, name: str) -> str:
+        return self.login.cookie_prefix + name
+
+    def _set_cookie(self, response: Response, name: str, value: str, seconds: int | None) -> None:
+        is_secure = self.login.cookie_prefix.startswith("__Host-")
+        response.set_cookie(
+            self._name_cookie(name), value, seconds, secure=is_secure, httponly=True
+        )
+
+
+async def open_visit(request: Request) -> Visit:
+    """Authenticate a request, and read its form.
+
+    Raises:
+        RefusalError: The user is not logged in, or the form is not from the console.
+    """
+    login: Login = request.app.state.login
+    access = await run_in_threadpool(login.identify, request)
+    token = request.cookies.get(f"{login.cookie_prefix}csrf") or secrets.token_urlsafe(24)
+    form = await _read_form(request) if request.method == "POST" else {}
+    if request.method == "POST" and not is_equal(form.pop("csrf", ""), token):
+        raise RefusalError(
+            HTTPStatus.FORBIDDEN,
+            "The form has expired, so nothing was changed. Reload the page and try again.",
+        )
+    return Visit(request=request, login=login, access=access, csrf_token=token, form=form)
+
+
+async def _read_form(request: Request) -> dict[str, str]:
+    body = b""
+    async for block in request.stream():
+        body += block
+        if len(body) > MAX_FORM_BYTES:
+            raise RefusalError(
+                HTTPStatus(413), f"The form exceeds {MAX_FORM_BYTES // 1024} KiB. Shorten the text."
+            )
+    pairs = parse_qsl(body.decode(errors="replace"), keep_blank_values=True)
+    return {name: value.replace("\r\n", "\n") for name, value in pairs}
+
+
+CurrentVisit = Annotated[Visit, Depends(open_visit)]
+"""The type of the first parameter of every screen."""

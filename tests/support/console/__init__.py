@@ -1,0 +1,1 @@
+"""Clients for the console: a real browser, and plain HTTP."""

@@ -1,0 +1,171 @@
+"""Line charts and bars as SVG, each with a table of its values.
+
+Text keeps its size at any width, because only the inner drawing of a chart is stretched.
+"""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Any, Final, Literal
+
+from markupsafe import Markup
+
+from sluice_ui.environment import load_environment
+from sluice_ui.formats import format_moment, format_number
+from sluice_ui.scales import Scale, split_at_gaps, thin
+
+Colour = Literal["stable", "candidate", "good", "bad", "warn", "muted"]
+Formatter = Callable[[float], str]
+MAX_BUCKETS: Final = 120
+"""A longer series is thinned to the extremes of this many parts."""
+MAX_ROWS: Final = 20
+"""The table of a longer series has evenly spaced rows."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Line:
+    """Points in the order of x. A y of None is drawn as a gap."""
+
+    label: str
+    points: Sequence[tuple[float, float | None]]
+    colour: Colour = "candidate"
+    is_stepped: bool = False
+    is_dashed: bool = False
+    has_dots: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Band:
+    """An interval for each x. An infinite bound is drawn open, and None as a gap."""
+
+    label: str
+    points: Sequence[tuple[float, float | None, float | None]]
+    colour: Colour = "candidate"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """A labelled reference line: horizontal in `Chart.levels`, and vertical in `Chart.marks`."""
+
+    label: str
+    at: float
+    colour: Colour = "muted"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Chart:
+    """A line chart, which a template shows with `{{ chart }}`."""
+
+    title: str
+    lines: Sequence[Line] = ()
+    bands: Sequence[Band] = ()
+    levels: Sequence[Rule] = ()
+    marks: Sequence[Rule] = ()
+    format_y: Formatter = format_number
+    y_range: tuple[float, float] | None = None
+    """The range to show. Values beyond it are clipped. By default, all finite values fit."""
+    format_x: Formatter | None = None
+    """Formats a numeric x. By default, x is in seconds since the epoch."""
+    x_label: str = "Time (UTC)"
+    x_step: float = 0.0
+    """The distance between the ticks of a numeric x. By default, it is a round number."""
+
+    def __html__(self) -> str:
+        """Render the chart with its legend and table."""
+        series: list[Line | Band] = [*self.lines, *self.bands]
+        points = [point for one in series for point in one.points]
+        x = Scale.fit(point[0] for point in points)
+        values = [value for point in points for value in point[1:]]
+        y = Scale.fit(self.y_range or [*values, *(rule.at for rule in self.levels)], padding=0.08)
+        return _render_macro(
+            "chart",
+            chart=self,
+            x=x,
+            y=y,
+            x_ticks=self._list_x_ticks(x),
+            lines=[(line, *_trace_line(line, x, y)) for line in self.lines],
+            bands=[(band, _trace_band(band, x, y)) for band in self.bands],
+            rows=list(self._tabulate(series)),
+            is_empty=all(value is None for value in values),
+        )
+
+    def _list_x_ticks(self, x: Scale) -> list[tuple[float, str]]:
+        if self.format_x is None:
+            return x.list_time_ticks()
+        return [(at, self.format_x(at)) for at in x.list_ticks(self.x_step)]
+
+    def _tabulate(self, series: Sequence[Line | Band]) -> Iterator[list[str]]:
+        columns = [{point[0]: point[1:] for point in one.points} for one in series]
+        positions = sorted({at for column in columns for at in column}, reverse=True)
+        for at in positions[:: math.ceil(len(positions) / MAX_ROWS) or 1]:
+            cells = (self._format_cell(column.get(at, ())) for column in columns)
+            yield [(self.format_x or format_moment)(at), *cells]
+
+    def _format_cell(self, values: Sequence[float | None]) -> str:
+        known = [value for value in values if value is not None and not math.isnan(value)]
+        if len(known) < len(values):
+            return "no data"
+        return " to ".join("unbounded" if math.isinf(v) else self.format_y(v) for v in known)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BarSeries:
+    """One value for each label of a `Bars` chart."""
+
+    label: str
+    values: Sequence[float | None]
+    colour: Colour = "candidate"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bars:
+    """Horizontal bars for values of zero or more, as a table with one column for each series."""
+
+    title: str
+    heading: str
+    labels: Sequence[str]
+    series: Sequence[BarSeries]
+    format_value: Formatter = format_number
+
+    def __html__(self) -> str:
+        """Render the table."""
+        scale = Scale.fit([0.0, *(value for one in self.series for value in one.values)])
+        return _render_macro("bars", bars=self, longest=scale.high)
+
+
+def _trace_line(line: Line, x: Scale, y: Scale) -> tuple[str, list[tuple[float, float]]]:
+    """Return a line's path, and its dots. A point between two gaps is always a dot."""
+    path, dots = [], []
+    for run in _list_runs(line.points):
+        placed = [(x.place(at), _flip(y, value)) for at, value in run]
+        dots += placed if line.has_dots or len(placed) == 1 else []
+        joint = "H{} V{}" if line.is_stepped else "L{} {}"
+        path.append("M{} {}".format(*placed[0]))
+        path += [joint.format(*point) for last, point in pairwise(placed) if point != last]
+    return "".join(path), [dot for dot in dots if 0 <= dot[1] <= 100]  # noqa: PLR2004 - percent
+
+
+def _trace_band(band: Band, x: Scale, y: Scale) -> str:
+    outlines = (
+        [(at, high) for at, _, high in run] + [(at, low) for at, low, _ in reversed(run)]
+        for run in _list_runs(band.points)
+    )
+    return "".join(
+        f"M{'L'.join(f'{x.place(at)} {_flip(y, value)}' for at, value in outline)}Z"
+        for outline in outlines
+    )
+
+
+def _list_runs(points: Sequence[Any]) -> list[list[Any]]:
+    return [thin(run, len(points) // MAX_BUCKETS) for run in split_at_gaps(points)]
+
+
+def _flip(y: Scale, value: float) -> float:
+    return round(100 - y.place(value), 2)
+
+
+def _render_macro(name: str, **arguments: Any) -> Markup:
+    module = load_environment().get_template("ui/charts.html").module
+    rendered: Markup = getattr(module, name)(**arguments)
+    return rendered
