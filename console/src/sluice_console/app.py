@@ -14,6 +14,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp
 
 from sluice_console.guard import Guard
+from sluice_console.links import Links
 from sluice_console.login import Login
 from sluice_console.problems import Problem, RefusalError, describe_error
 from sluice_console.rendering import render_problem
@@ -22,10 +23,10 @@ from sluice_console.screens import ROUTERS
 _ASSET_TYPES: Final = {"console.js": "text/javascript", "icon.svg": "image/svg+xml"}
 
 
-def create_app(login: Login) -> ASGIApp:
+def create_app(login: Login, links: Links | None = None) -> ASGIApp:
     """Return the console as an ASGI application."""
     app = FastAPI(openapi_url=None, redirect_slashes=False)
-    app.state.login = login
+    app.state.login, app.state.links = login, links or Links()
     app.get("/static/{name}")(_serve_asset)
     for router in ROUTERS:
         app.include_router(router)

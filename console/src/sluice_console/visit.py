@@ -12,6 +12,7 @@ from sluice.services.target import Target
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import RedirectResponse, Response
 
+from sluice_console.links import Links
 from sluice_console.login import Login, is_equal
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import render_page
@@ -31,6 +32,12 @@ class Visit:
     access: Access
     csrf_token: str
     form: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def links(self) -> Links:
+        """The links to MLflow and Kubeflow Pipelines."""
+        links: Links = self.request.app.state.links
+        return links
 
     def require(self, right: Right, namespace: str, name: str = "") -> Target:
         """Return the installation of a namespace, with the user's credentials.
