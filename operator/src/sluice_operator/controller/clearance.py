@@ -146,8 +146,7 @@ class Clearances:
         if not policies:
             return Governed()
         known = known or GovernanceStatus()
-        bodies = self._objects.list_approvals(key)
-        approvals = self._collect_approvals(key, bodies, known)
+        approvals = self.list_decisions(key, known)
         assessor = _Assessor(
             key=key,
             spec=spec,
@@ -167,7 +166,7 @@ class Clearances:
         if serving and stable == wanted:
             desired = serving
         else:
-            problem = self._find_audit_problem(key, bodies, wanted.digest)
+            problem = self._find_audit_problem(key, wanted.digest)
             ledger = replace(assessor.ledger, audit_problem=problem)
             desired = replace(assessor, ledger=ledger).assess_new(
                 wanted.digest, replaces=stable is not None and stable.digest != wanted.digest
@@ -187,14 +186,12 @@ class Clearances:
             due=_find_due(desired, serving, now),
         )
 
-    def _collect_approvals(
-        self, key: Key, bodies: Sequence[Object], known: GovernanceStatus
-    ) -> tuple[ModelApproval, ...]:
+    def list_decisions(self, key: Key, known: GovernanceStatus | None) -> tuple[ModelApproval, ...]:
         """Return the live decisions, and the refusals that the status or the log remembers."""
         logged = self.audit.list_refusals(key) if self.audit else ()
-        saved = (one for one in known.refusals if one.decision in REFUSALS)
+        saved = (one for one in (known.refusals if known else ()) if one.decision in REFUSALS)
         found = (
-            *map(self._objects.parse_approval, bodies),
+            *map(self._objects.parse_approval, self._objects.list_approvals(key)),
             *(restore_decision(key[1], one) for one in saved),
             *map(parse_approval, logged),
         )
@@ -208,11 +205,12 @@ class Clearances:
         )
         return self.read_ledger(key) if is_needed else LedgerState()
 
-    def _find_audit_problem(self, key: Key, bodies: Sequence[Object], digest: str) -> str:
+    def _find_audit_problem(self, key: Key, digest: str) -> str:
         if self.audit is None:
             return ""
         if problem := self.audit.find_problem(key):
             return problem
+        bodies = self._objects.list_approvals(key)
         own = (one for one in bodies if one["spec"].get("digest") == digest)
         if all(self.audit.is_recorded(key, one) for one in own):
             return ""

@@ -51,8 +51,7 @@ class GovernanceObjects:
 
     def list_approvals(self, key: Key) -> tuple[Object, ...]:
         """Return the ModelApprovals of a deployment."""
-        bodies = self._store.all(MODEL_APPROVAL)
-        return tuple(one for one in bodies if (namespace_of(one), get_target(one)) == key)
+        return self._store.owned(MODEL_APPROVAL, *key)
 
     def parse_approval(self, body: Object) -> ModelApproval | None:
         """Parse a cached ModelApproval, or return None if it is invalid."""

@@ -308,7 +308,7 @@ class Reconciler:
             deleted=deleted,
             clearance=state.governed.clearance,
             barred=state.governed.barred,
-            sign_off=read_sign_off(self._deps.store, key, spec, state.status, self._deps.clock()),
+            sign_off=read_sign_off(self._clearances, key, spec, state, self._deps.clock()),
         )
         refused = reconcile(desired, memory, clients).refused
         if memory.result.after.phase is Phase.ROLLING_BACK is not memory.result.before.phase:

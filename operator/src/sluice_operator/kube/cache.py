@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from sluice_kube.interface import ObjectList
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
+    MODEL_APPROVAL,
     Kind,
     Object,
     name_of,
@@ -98,7 +99,7 @@ class ObjectCache:
             return self._objects[kind].get((namespace, name))
 
     def owned(self, kind: Kind, namespace: str, deployment: str) -> tuple[Object, ...]:
-        """Return the objects labelled for a ModelDeployment, sorted by name."""
+        """Return the objects that belong to a ModelDeployment, sorted by name."""
         with self._lock:
             keys = self._owned.get((kind, (namespace, deployment)), {})
             return tuple(self._objects[kind][key] for key in sorted(keys))
@@ -116,7 +117,7 @@ class ObjectCache:
         if held is not None:
             self._unindex_owner(kind, held)
         self._objects[kind][key] = body
-        if owner := _owner(body):
+        if owner := _owner(kind, body):
             self._owned.setdefault((kind, owner), {})[key] = None
         return True
 
@@ -155,7 +156,7 @@ class ObjectCache:
             self._tombstones.popitem(last=False)
 
     def _unindex_owner(self, kind: Kind, body: Object) -> None:
-        if not (owner := _owner(body)):
+        if not (owner := _owner(kind, body)):
             return
         keys = self._owned[kind, owner]
         del keys[_key(body)]
@@ -172,7 +173,9 @@ def _key(body: Object) -> Key:
     return namespace_of(body), name_of(body)
 
 
-def _owner(body: Object) -> Key | None:
+def _owner(kind: Kind, body: Object) -> Key | None:
     """Return the key of the ModelDeployment that the object was created for, or None."""
     name = (body["metadata"].get("labels") or {}).get(DEPLOYMENT_LABEL)
-    return (namespace_of(body), name) if name else None
+    if kind == MODEL_APPROVAL:  # labels can be edited, and a local file can contain anything
+        name = spec.get("target") if isinstance(spec := body.get("spec"), dict) else None
+    return (namespace_of(body), str(name)) if name else None

@@ -17,7 +17,7 @@ from sluice_operator.laptop.home import NAMESPACE
 from support.eventually import eventually
 from support.local.audited import AuditedLaptop
 from support.local.simulated import FAILING, NAME
-from support.rollout.clearance import OWNER, VALIDATOR, digest_of, policy_body
+from support.rollout.clearance import OWNER, TESTER, VALIDATOR, digest_of, policy_body
 
 KEY = NAMESPACE, NAME
 
@@ -261,3 +261,14 @@ def test_a_deleted_rejection_is_still_listed_after_a_restart(laptop):
     (listed,) = laptop.run(1).controller.audit.list_refusals(KEY)
     assert listed["spec"] == rejection["spec"]
     assert listed["metadata"].items() <= rejection["metadata"].items()
+
+
+def test_deleting_a_revocation_does_not_revive_a_sign_off_without_a_policy(laptop):
+    steps = [{"preview": {"testers": [TESTER]}}, {"setWeight": 20}, {"pause": {}}]
+    laptop.deploy("2", strategy={"type": "Canary", "steps": steps}).run(5)
+    laptop.decide("2", TESTER, "Tester")
+    revocation = laptop.decide("2", TESTER, "Tester", "Revoke")
+    laptop.run(1).home.objects.delete(MODEL_APPROVAL, NAMESPACE, name_of(revocation))
+    assert not laptop.run(30).status.weight
+    laptop.decide("2", TESTER, "Tester")
+    assert laptop.run(30).status.weight == 20

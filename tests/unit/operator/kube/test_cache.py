@@ -4,7 +4,14 @@ import threading
 from typing import Any
 
 from sluice_kube.interface import ObjectList
-from sluice_kube.resources import DEPLOYMENT_LABEL, ROLLOUT_RUN, SELDON_MODEL, Kind, Object
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    MODEL_APPROVAL,
+    ROLLOUT_RUN,
+    SELDON_MODEL,
+    Kind,
+    Object,
+)
 from sluice_operator.kube.cache import ObjectCache
 
 
@@ -84,6 +91,14 @@ def test_objects_are_found_by_the_deployment_that_owns_them() -> None:
     store.put(SELDON_MODEL, body("stranger", 1))
     assert names(store.owned(SELDON_MODEL, "shop", "churn")) == ["churn-a", "churn-b"]
     assert store.owned(ROLLOUT_RUN, "shop", "churn") == ()
+
+
+def test_an_approval_belongs_to_its_target_whatever_its_label() -> None:
+    store = ObjectCache()
+    store.put(MODEL_APPROVAL, body("a", 1, owner="fraud") | {"spec": {"target": "churn"}})
+    store.put(MODEL_APPROVAL, body("damaged", 1, owner="churn") | {"spec": "text"})
+    assert names(store.owned(MODEL_APPROVAL, "shop", "churn")) == ["a"]
+    assert store.owned(MODEL_APPROVAL, "shop", "fraud") == ()
 
 
 def test_the_owner_follows_the_label() -> None:
