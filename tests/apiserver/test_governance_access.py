@@ -101,7 +101,7 @@ def list_requests(user: str) -> dict[str, tuple[str, str, Document | None]]:
             f"Decide as {role}": create(APPROVALS, approval(role=role, by=user))
             for role in ("Owner", "Validator", "Tester")
         },
-        "Override for 23 hours": create(APPROVALS, override(23, user)),
+        "Override for 24 hours": create(APPROVALS, override(24.05, user)),  # by a fast clock
         "Override for 25 hours": create(APPROVALS, override(25, user)),
         "Decide under another name": create(APPROVALS, approval(by="other@example.com")),
         "Edit a decision": change(APPROVALS, "stored", decision="Approve"),

@@ -47,6 +47,8 @@ _ON_TARGET = (
 _APPROVAL_VERB = (
     f"(has(object.spec.role) ? 'approve-as-' + object.spec.role.lowerAscii() : '{OVERRIDE_VERB}')"
 )
+_CLOCK_SKEW = "5m"
+"""How far a client's clock may be ahead. The operator still ends an override after its maximum."""
 
 
 def get_rbac_verb(verb: ActionVerb) -> str:
@@ -159,6 +161,7 @@ def _check_approval() -> tuple[Node, ...]:
             "expression": (
                 "object.spec.decision != 'Override' || timestamp(object.spec.expires) <="
                 f" timestamp(object.metadata.creationTimestamp) + duration('{longest}')"
+                f" + duration('{_CLOCK_SKEW}')"
             ),
             "message": f"spec.expires: an Override lasts at most {longest}; use an earlier time",
             "reason": "Invalid",

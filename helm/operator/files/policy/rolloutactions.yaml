@@ -130,7 +130,7 @@ spec:
       : ''emergency'')'
     reason: Forbidden
   - expression: object.spec.decision != 'Override' || timestamp(object.spec.expires) <= timestamp(object.metadata.creationTimestamp)
-      + duration('24h')
+      + duration('24h') + duration('5m')
     message: 'spec.expires: an Override lasts at most 24h; use an earlier time'
     reason: Invalid
 ---
