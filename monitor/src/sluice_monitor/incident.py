@@ -8,6 +8,7 @@ from typing import Final
 from sluice_core.api.incident import (
     MAX_ENTRIES,
     MAX_EVIDENCE,
+    Cause,
     Incident,
     IncidentState,
     IncidentStatus,
@@ -47,8 +48,15 @@ def list_uncovered(latest: Incident | None, seen: Observation) -> tuple[Finding,
     """Return the alarms that no open incident covers and that no user has dismissed."""
     if latest and latest.status.state is not IncidentState.CLOSED:
         return ()
-    is_same = latest and latest.spec.revision == seen.deployment.stable.name
-    return hide_known(seen.found, latest.status.dismissed if latest and is_same else ()).alarms
+    return hide_known(seen.found, _list_dismissed(latest, seen.deployment.stable.name)).alarms
+
+
+def _list_dismissed(incident: Incident | None, revision: str) -> tuple[Cause, ...]:
+    """Return the dismissals that apply to a revision. An override outlasts a promotion."""
+    if incident is None:
+        return ()
+    is_same = incident.spec.revision == revision
+    return tuple(c for c in incident.status.dismissed if is_same or c.signal == Signal.OVERRIDE)
 
 
 def advance(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
@@ -80,7 +88,8 @@ def settle(incident: Incident, seen: Observation) -> IncidentStatus:
 def _open(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
     """Return the initial status. Dismissals carry over, and a superseding cause is first."""
     if previous is None or previous.spec.revision != incident.spec.revision:
-        return IncidentStatus(opened_at=seen.now)
+        dismissed = _list_dismissed(previous, incident.spec.revision)
+        return IncidentStatus(opened_at=seen.now, dismissed=dismissed)
     before = previous.status
     status = IncidentStatus(opened_at=seen.now, dismissed=before.dismissed)
     if before.resolution != "Superseded":
@@ -101,7 +110,7 @@ def _follow(
         return _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
     if revision == deployment.previous or not deployment.stable.name:
         return _take_alarms(status, seen)
-    if revision != deployment.stable.name:
+    if revision != deployment.stable.name and not _is_only_override(status, seen):
         message = f"{deployment.stable.uri} was promoted and replaced {revision}"
         return _close(status, "Replaced", message, seen.now)
     if _has_new_fault(status, seen):
@@ -109,6 +118,11 @@ def _follow(
             status, "Superseded", "A new incident was opened for a further change", seen.now
         )
     return _close_if_quiet(_take_ends(_take_alarms(status, seen), seen), previous, seen)
+
+
+def _is_only_override(status: IncidentStatus, seen: Observation) -> bool:
+    """Return whether the incident outlasts a promotion, which is what an override is for."""
+    return {*status.signals, *(one.signal for one in seen.found.alarms)} == {Signal.OVERRIDE}
 
 
 def _has_new_fault(status: IncidentStatus, seen: Observation) -> bool:

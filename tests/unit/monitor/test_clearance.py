@@ -43,6 +43,33 @@ def test_an_override_opens_an_incident_even_if_monitoring_is_disabled(model):
     assert "owner@example.com has overridden" in model.incidents[0].status.summary
 
 
+def promote_under_override(model: MonitoredModel) -> None:
+    model.promote("r2")
+    report(model, "Overridden", override=OVERRIDE)
+
+
+@pytest.mark.parametrize(
+    ("state", "endings"), [("Approved", ["Recovered"]), ("Lapsed", ["Replaced", "Open"])]
+)
+def test_an_override_keeps_its_incident_when_its_model_is_promoted(model, state, endings):
+    report(model, "Approved", override=OVERRIDE)
+    promote_under_override(model)
+    assert model.endings == ["Open"]
+    report(model, state)
+    model.wait(5)
+    assert model.endings == endings
+
+
+def test_a_dismissed_override_opens_no_incident_when_its_model_is_promoted(model):
+    report(model, "Approved", override=OVERRIDE)
+    model.act("Close")
+    model.wait(1)
+    promote_under_override(model)
+    assert model.endings == ["Dismissed"]
+    report(model, "Overridden", override=OVERRIDE | {"name": "another"})
+    assert model.endings == ["Dismissed", "Open"]
+
+
 @pytest.mark.parametrize(
     ("unmet", "verdict"), [("TwoPeople", None), ("NoRejection", (NOT_ROLLED_OUT, "why"))]
 )
