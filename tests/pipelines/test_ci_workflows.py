@@ -16,6 +16,7 @@ from sluice_components.register.signatures import read_signatures
 from sluice_components.registry import set_champion, version_by_number
 from sluice_core.signing.keys import PrivateKey
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
+from sluice_ledger.audit.folder import EventFolder
 from support.ci.comment_api import TOKEN, comment_api
 from support.ci.jobs import run_github_job, run_gitlab_job
 from support.ci.linters import find_actionlint, read_gitlab_schema
@@ -33,6 +34,7 @@ from support.models.mlflow_app import mlflow_in_process
 pytestmark = pytest.mark.integration
 
 NAME, COMMIT = "tumours", "4f2a91c3" * 5
+AUTHOR = "author@example.com"
 CHAMPION = {"metric": "roc_auc", "margin": 0.01, "reject": "worse"}
 
 
@@ -45,7 +47,11 @@ def repository(tmp_path, monkeypatch):
     """A project in a subfolder, with both workflows."""
     monkeypatch.setattr(workflow, "find_requirement", lambda: "sluice @ git+https://git.example/s")
     root = tmp_path / "repository"
-    (root / ".git").mkdir(parents=True)
+    subprocess.run(["git", "init", "-q", root], check=True)
+    identity = ("-c", "user.name=Author", "-c", f"user.email={AUTHOR}")
+    subprocess.run(
+        ["git", *identity, "commit", "-qm", "Start", "--allow-empty"], cwd=root, check=True
+    )
     folder = write_project(root).parent
     for provider in ("github", "gitlab"):
         assert not sluice(folder, "init", "--ci", provider).stderr
@@ -120,6 +126,8 @@ def test_the_jobs_take_a_first_model_to_staging_and_stop_a_worse_one(
         model = staging.objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)["spec"]["model"]
         assert (model["uri"], model["digest"]) == (f"models:/{NAME}/1", first.digest)
         assert len(read_signatures(first.source, staging.url)) == 1
+        events = EventFolder(repository.root / "build" / "sluice" / "audit").list_events()
+        assert {one.actor for one in events} == {AUTHOR}
 
         set_champion(staging.url, NAME, "1")
         (repository.root / "build").rename(tmp_path / "first runner")

@@ -13,6 +13,11 @@ def find_commit(folder: Path) -> str:
     return f"{commit}-dirty" if _git(folder, "status", "--porcelain", "--", ".") else commit
 
 
+def find_author(folder: Path) -> str:
+    """Return the email address of the author of the folder's commit, or empty if it has none."""
+    return _git(folder, "log", "-1", "--format=%ae")
+
+
 def _git(folder: Path, *arguments: str) -> str:
     program = shutil.which("git")
     if program is None:

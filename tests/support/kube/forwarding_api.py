@@ -17,6 +17,7 @@ from typing import Any
 
 from aiohttp import web
 from sluice_kube import resources
+from sluice_kube.client import SUBJECT_REVIEW
 from sluice_kube.errors import AlreadyExistsError, ConflictError
 from sluice_kube.resources import POD, Kind, Object
 
@@ -73,7 +74,7 @@ class ForwardingApi:
         file.write_text(json.dumps(document))
         return file
 
-    async def handle(self, request: web.Request) -> web.StreamResponse:
+    async def handle(self, request: web.Request) -> web.StreamResponse:  # noqa: PLR0911 - one per route
         """Authenticate, authorize and serve a request."""
         self.requests.append(f"{request.method} {request.path}")
         parts = request.path.split("/")[3 if request.path.startswith("/api/") else 4 :]
@@ -87,6 +88,8 @@ class ForwardingApi:
         resource = "/".join(filter(None, (plural, subresource)))
         if self.denied[user] & {resource, f"{plural}/{name}", f"{namespace}:*"}:
             return _refuse(403, f'User "{user}" cannot {verb} resource "{resource}"')
+        if plural == SUBJECT_REVIEW.plural:
+            return web.json_response({"status": {"userInfo": {"username": user}}})
         kind = KINDS[plural]
         if name and self.objects.get(kind, namespace, name) is None:
             return _refuse(404, f'{plural} "{name}" not found', details={"name": name})

@@ -15,6 +15,7 @@ import pandas as pd
 import pytest
 import yaml
 from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
+from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.objects import LAST_APPLIED
 from sluice.services.component import PORTS, Component
@@ -26,6 +27,7 @@ from sluice_components.registry import DIGEST_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.registry_address import Addresses, find_addresses
 from sluice_core.api.load import load
+from sluice_core.user import find_login
 from sluice_kube.resources import (
     CONFIG_MAP,
     DEPLOYMENT,
@@ -34,6 +36,8 @@ from sluice_kube.resources import (
     POD,
     SERVICE,
 )
+from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_pipelines.verification import Verification
 from support.cli.forwarded_installation import (
@@ -45,6 +49,7 @@ from support.cli.forwarded_installation import (
 from support.cli.printed import assert_code, assert_error, assert_line, find_line, find_numbers
 from support.kube.forwarding_api import EXPIRED, build_pod, forwarding_api
 from support.kubeflow.double import kubeflow_double
+from support.ledger.audit import build_event
 from support.ledger.review_rows import enqueue, review_row
 from support.ledger.rows import answered
 from support.ledger.service import service, token_of
@@ -495,9 +500,9 @@ def test_rollout_init_writes_a_manifest_for_the_cluster(trained, tmp_path, acces
     assert trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, MODEL)
 
 
-@pytest.mark.integration
-def test_threads_deploy_a_local_model_by_copying_it_once(trained, registry, tmp_path, capsys):
-    set_operator(trained, SLUICE_REQUIRE_ACCESS="true")
+@pytest.fixture
+def model(registry, tmp_path):
+    """The second version of a local workspace, which has the package of the cluster's registry."""
     shutil.copytree(registry.store.root / registry.source.removeprefix("s3://"), tmp_path / "own")
     own = connect_registry(tracking_uri(tmp_path))
     own.create_registered_model("copied")
@@ -505,7 +510,31 @@ def test_threads_deploy_a_local_model_by_copying_it_once(trained, registry, tmp_
         own.create_model_version(
             "copied", str(tmp_path / "own"), tags={DIGEST_TAG: registry.digest}
         )
-    model = ModelVersion(name="copied", version=2, digest=registry.digest, workspace=tmp_path)
+    return ModelVersion(name="copied", version=2, digest=registry.digest, workspace=tmp_path)
+
+
+@pytest.mark.integration
+def test_deploying_a_local_model_records_its_trainer_and_not_its_deployer(
+    trained, ledger, model, monkeypatch
+):
+    monkeypatch.setenv("SLUICE_LEDGER_TOKEN", token_of("all"))
+    target = Target(kubeconfig=trained.api.write_kubeconfig(), namespace=NAMESPACE)
+
+    def deploy_trained_by(actor: str) -> tuple[str, ...]:
+        event = build_event(len(actor), kind=AuditKind.TRAINING, actor=actor, digest=model.digest)
+        EventFolder(model.workspace / "audit").put([replace(event, data={"data": {}})])
+        Client(kubeconfig=target.kubeconfig, namespace=NAMESPACE).deploy(model)
+        with open_trail(AuditSource(target=target)) as trail:
+            return trail.find_origin(model.digest, "")[1].trainers
+
+    assert deploy_trained_by("") == ()
+    assert deploy_trained_by("author@example.com") == ("author@example.com",)
+    assert set(deploy_trained_by(find_login())) == {"author@example.com", "admin"}
+
+
+@pytest.mark.integration
+def test_threads_deploy_a_local_model_by_copying_it_once(trained, registry, model, capsys):
+    set_operator(trained, SLUICE_REQUIRE_ACCESS="true")
     client = Client(kubeconfig=trained.api.write_kubeconfig(), namespace=NAMESPACE)
     variables = dict(os.environ)
 

@@ -104,6 +104,11 @@ def _make_valid_key(name: str) -> str:
     return key if is_plain else re.sub(r"[/.]", "_", key)
 
 
+def name_run(digest: str) -> str:
+    """Return the name of the run that records a package."""
+    return digest.removeprefix("sha256:")[:12]
+
+
 @contextmanager
 def open_run(
     client: Any, experiment: str, name: str, parent: str = "", *, outcome: str = "FINISHED"

@@ -26,6 +26,7 @@ from sluice_components.register.mlflow_run import (
     log_import,
     log_run,
     log_serving,
+    name_run,
     open_run,
 )
 from sluice_components.register.repair import (
@@ -124,7 +125,7 @@ def _record(
     version: RegisteredVersion | None,
 ) -> None:
     events = build_events(package, location.name, version, location.trainer)
-    record_events(client, location.tracking_uri, version, events)
+    record_events(client, location.tracking_uri, location.name, version, events)
 
 
 def copy_version(folder: Path, location: RegistryLocation) -> RegisteredVersion:
@@ -218,7 +219,7 @@ def _log_and_register(
     serving: ServingReport | None,
 ) -> RegisteredVersion:
     experiment = _find_or_create_experiment(client, location)
-    with open_run(client, experiment, package.digest.removeprefix("sha256:")[:12]) as run:
+    with open_run(client, experiment, name_run(package.digest)) as run:
         if report is not None:
             client.log_text(run, report.read_text(encoding="utf-8"), "evaluation.html")
         if package.is_imported:

@@ -1,6 +1,7 @@
 """Events that wait in a folder, for writers that cannot always reach the log."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from uuid import uuid4
@@ -39,6 +40,14 @@ class EventFolder:
     def list_files(self) -> list[Path]:
         """Return the file of each submission."""
         return sorted(self.path.glob("*.json"))
+
+    def list_events(self) -> list[AuditEvent]:
+        """Return the events of the files that can be read."""
+        events: list[AuditEvent] = []
+        for file in self.list_files():
+            with suppress(OSError, ValidationError):  # `deliver` reports them
+                events += EVENTS.validate_json(file.read_bytes())
+        return events
 
     def deliver(self, log: AuditLog) -> list[str]:
         """Append all events, oldest first, and describe each file that is invalid.

@@ -11,7 +11,7 @@ from threading import Event, Thread
 from typing import Any, Final
 
 from sluice_components.workspace import AUDIT_FOLDER
-from sluice_core.user import find_user
+from sluice_core.user import find_login, find_user
 from sluice_kube.errors import SluiceError
 from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.audit.folder import EventFolder
@@ -63,6 +63,16 @@ def submit_event(target: Target, event: AuditEvent) -> None:
             folder.put([event])
     except _ERRORS as error:
         warn(f"cannot record this in the audit log: {error}")
+
+
+def forward_training(target: Target, workspace: Path, digest: str) -> None:
+    """Record in a cluster who trained a package of a workspace.
+
+    This user's login name is replaced by their name in the cluster, which their approvals have.
+    """
+    for event in EventFolder(workspace / AUDIT_FOLDER).list_events():
+        if (event.kind, event.digest) == (AuditKind.TRAINING, digest) and event.actor:
+            submit_event(target, replace(event, actor="") if event.actor == find_login() else event)
 
 
 def find_actor(target: Target) -> str:

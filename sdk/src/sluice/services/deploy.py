@@ -24,7 +24,7 @@ from sluice_package.package import ModelPackage
 
 from sluice.services import local
 from sluice.services.approvals.attach import attach_to_deployments, is_governed
-from sluice.services.audit_events import submit_event
+from sluice.services.audit_events import forward_training, submit_event
 from sluice.services.cluster import apply as cluster
 from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
@@ -195,7 +195,9 @@ def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
         _check_digest(own, model.uri, package.digest, model.digest)
         place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
         copied = copy_version(package.folder, place)
-        submit_event(registry.target, build_registration_event(package, copied, ""))
+        forward_training(registry.target, workspace, package.digest)
+        event = build_registration_event(package, copied, "", is_copy=not package.is_imported)
+        submit_event(registry.target, event)
         signatures = read_signatures(own.find_version(model.uri).source, own.uri)
         copy_signatures(signatures, copied, registry.uri)
     uri = format_version(copied.name, copied.version)

@@ -259,6 +259,27 @@ def test_a_run_that_cannot_reach_the_log_is_recorded_by_the_next_run(
     assert "sluice.audit" not in connect(shelf.tracking_uri).get_model_version(shelf.name, "1").tags
 
 
+@pytest.mark.parametrize("limit", [5000, 100], ids=["whole", "too-long-for-a-tag"])
+def test_a_refusal_that_cannot_reach_the_log_is_recorded_by_the_next_run(
+    trips, shelf, tmp_path, monkeypatch, limit
+):
+    file = tmp_path / "ledger.db"
+    file.write_text("not a database, so the ledger is unavailable")
+    monkeypatch.setenv("SLUICE_LEDGER_URL", f"sqlite:///{file}")
+    monkeypatch.setattr("sluice_components.register.audit._MAX_RUN_TAG", limit)
+    with pytest.raises(AcceptanceError):
+        register(trips, replace(shelf, trainer="first"), None, measured(trips, 12))
+    file.unlink()
+    with SqliteLedger(file) as ledger:
+        version = register(trips, replace(shelf, trainer="second"))
+        *_, refusal = list_entries(ledger, AuditQuery())
+    assert (refusal.actor, refusal.data["accepted"]) == ("first", False)
+    assert bool(refusal.data["metrics"]) == (limit == 5000)
+    client = connect(shelf.tracking_uri)
+    runs = client.search_runs([client.get_run(version.run).info.experiment_id])
+    assert not any("sluice.audit" in run.data.tags for run in runs)
+
+
 def test_a_modified_package_is_refused_with_the_file_name(trips, shelf, tmp_path):
     shutil.copytree(trips, tmp_path / "package")
     with (tmp_path / "package" / "model.pkl").open("ab") as file:

@@ -215,9 +215,9 @@ def _build_training(entries: Sequence[AuditEntry]) -> RecordedTraining | None:
     if not known:
         return None
     trainings = [one for one in known if one.kind == AuditKind.TRAINING] or known
-    first = trainings[0]
+    first, actors = trainings[0], (one.actor for one in trainings if not one.data.get("copied"))
     return RecordedTraining(
-        trainers=tuple(dict.fromkeys(one.actor for one in trainings if one.actor)),
+        trainers=tuple(dict.fromkeys(filter(None, actors))),
         time=first.time,
         run=next((str(one.data["run"]) for one in known if one.data.get("run")), ""),
         data=first.data["data"],

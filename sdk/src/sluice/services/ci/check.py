@@ -1,10 +1,12 @@
 """Trains a project on a CI runner, against the champion of a registry that it only reads."""
 
+import os
 import shutil
 from pathlib import Path
 
 from sluice_components.evaluation_report import Comparison
 from sluice_pipelines.errors import PipelineFailedError
+from sluice_pipelines.git import find_author
 from sluice_pipelines.module_runner import fork_module_runner
 
 from sluice.services.ci.report import DATA_FILE, TEXT_FILE, CheckReport, write_report
@@ -15,6 +17,7 @@ from sluice.services.text import hide_passwords
 from sluice.services.training.local import train_locally
 
 HTML_FILE = "report.html"
+UNKNOWN_AUTHOR = "sluice-ci"
 
 
 def check_project(file: Path, workspace: Path, target: Target, folder: Path) -> CheckReport:
@@ -30,7 +33,7 @@ def check_project(file: Path, workspace: Path, target: Target, folder: Path) -> 
     try:
         with fork_module_runner() as runner:  # before any thread starts
             champion = _fetch_champion(file, workspace, target)
-            data = train_locally(file, workspace, runner).data
+            data = train_locally(file, workspace, runner, trainer=_find_trainer(file)).data
     except KNOWN_ERRORS as error:
         write_report(CheckReport(passed=False, error=_explain(error), champion=champion), folder)
         raise
@@ -46,6 +49,11 @@ def check_project(file: Path, workspace: Path, target: Target, folder: Path) -> 
     write_report(report, folder)
     shutil.copyfile(data["report"], folder / HTML_FILE)
     return report
+
+
+def _find_trainer(file: Path) -> str:
+    """Return the author of the commit, because the login name of a runner identifies no person."""
+    return os.environ.get("SLUICE_ACTOR") or find_author(file.parent) or UNKNOWN_AUTHOR
 
 
 def _explain(error: BaseException) -> str:

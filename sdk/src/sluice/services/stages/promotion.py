@@ -257,7 +257,8 @@ def _copy_package(
             )
             copied = copy_version(folder, place)
             copy_signatures(signatures, copied, registry.uri)
-        submit_event(site.target, build_registration_event(ModelPackage.open(folder), copied, ""))
+        event = build_registration_event(ModelPackage.open(folder), copied, "", is_copy=True)
+        submit_event(site.target, event)
     return format_version(copied.name, copied.version), evidence
 
 

@@ -16,8 +16,10 @@ if TYPE_CHECKING:
 __all__ = ["ModuleRunner", "show_progress", "train_locally"]
 
 
-def train_locally(file: Path, workspace: Path, runner: ModuleRunner | None = None) -> "Summary":
-    """Train a project and register its model.
+def train_locally(
+    file: Path, workspace: Path, runner: ModuleRunner | None = None, *, trainer: str = ""
+) -> "Summary":
+    """Train a project and register its model. The trainer defaults to this user.
 
     Raises:
         ProjectError: The project is invalid, or another run is in progress in the workspace.
@@ -33,7 +35,12 @@ def train_locally(file: Path, workspace: Path, runner: ModuleRunner | None = Non
         project = load_project(file)
         with show_steps() as on_progress:
             result = run_local(
-                project, base=file.parent, workspace=workspace, on_progress=on_progress, runner=used
+                project,
+                base=file.parent,
+                workspace=workspace,
+                on_progress=on_progress,
+                runner=used,
+                trainer=trainer,
             )
         summary = summarize(result, project)
         advice = format_next_step(result, project.registration.alias, workspace)
