@@ -196,7 +196,7 @@ policy:
   # cluster.
   install: true
   # Create the ClusterRoles for users: sluice-viewer, -editor, -releaser, -owner, -validator,
-  # -tester, -auditor and -emergency.
+  # -tester, -auditor, -reviewer and -emergency.
   roles: true
   # Block `helm uninstall` while ModelDeployments exist in the release namespace or in
   # `settings.namespaces`.

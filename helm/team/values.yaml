@@ -18,6 +18,12 @@ viewers:
   groups: []
   # User names.
   users: []
+# Users who label the review queue in the console, and so see raw inputs. Members can too.
+reviewers:
+  # Group names.
+  groups: []
+  # User names.
+  users: []
 # The people who decide about releases. Members have none of these roles by default.
 governance:
   # Users who approve as Owner.
@@ -38,7 +44,7 @@ governance:
     groups: []
     # User names.
     users: []
-  # Users who read deployments, approvals and role bindings.
+  # Users who read deployments, approvals, role bindings and the console's audit log.
   auditors:
     # Group names.
     groups: []

@@ -276,6 +276,12 @@ rules:
   - list
   - watch
 - apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments/audit
+  verbs:
+  - get
+- apiGroups:
   - rbac.authorization.k8s.io
   resources:
   - roles
@@ -289,3 +295,34 @@ rules:
   - validatingadmissionpolicies
   - validatingadmissionpolicybindings
   verbs: *id001
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-reviewer
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments/reviews
+  verbs:
+  - create
+  - get

@@ -217,6 +217,13 @@ def test_only_the_named_people_get_a_role_for_approvals():
     assert not {"sluice-owner", "sluice-emergency"} & {one["metadata"]["name"] for one in objects}
 
 
+def test_members_and_reviewers_may_label_but_viewers_may_not():
+    sets = [f'{role}.groups=["{role}"]' for role in ("members", "reviewers", "viewers")]
+    objects = rendered(ChartValues(chart="team", sets=tuple(sets)), "sluice", "shop")
+    subjects = named(objects, "RoleBinding", "sluice-reviewer")["subjects"]
+    assert [one["name"] for one in subjects] == ["members", "reviewers"]
+
+
 def test_a_quota_is_written_as_kubernetes_reads_it():
     values = ChartValues(chart="team", sets=("quota.pods=2000000", "quota.limits\\.memory=null"))
     hard = named(rendered(values, "sluice", "shop"), "ResourceQuota", "team")["spec"]["hard"]

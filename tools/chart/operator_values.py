@@ -72,7 +72,7 @@ class Policy(Part):
     a cluster."""
     roles: bool = True
     """Create the ClusterRoles for users: sluice-viewer, -editor, -releaser, -owner, -validator,
-    -tester, -auditor and -emergency."""
+    -tester, -auditor, -reviewer and -emergency."""
     uninstall: bool = True
     """Block `helm uninstall` while ModelDeployments exist in the release namespace or in
     `settings.namespaces`."""

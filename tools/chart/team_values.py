@@ -29,7 +29,7 @@ class TeamGovernance(Part):
     testers: People = People()
     """Users who sign off as Tester."""
     auditors: People = People()
-    """Users who read deployments, approvals and role bindings."""
+    """Users who read deployments, approvals, role bindings and the console's audit log."""
     emergency: People = People()
     """Users who may override unmet conditions for up to 24 hours."""
 
@@ -61,6 +61,8 @@ class TeamValues(Part):
     Secret in the namespace and act as any of its ServiceAccounts."""
     viewers: People = People()
     """Users with read-only access to deployments, records, Pods and logs."""
+    reviewers: People = People()
+    """Users who label the review queue in the console, and so see raw inputs. Members can too."""
     governance: TeamGovernance = TeamGovernance()
     """The people who decide about releases. Members have none of these roles by default."""
     secrets: tuple[Name, ...] = ("sluice-tokens", "sluice-pipeline")

@@ -1,11 +1,11 @@
 """Assembles the console's routes, and turns errors into pages."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 from importlib.resources import files
 from typing import Final
 
-from fastapi import FastAPI, Request
+from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from sluice.services.error_messages import KNOWN_ERRORS
 from sluice_ui.environment import read_stylesheet
@@ -23,12 +23,14 @@ from sluice_console.screens import ROUTERS
 _ASSET_TYPES: Final = {"console.js": "text/javascript", "icon.svg": "image/svg+xml"}
 
 
-def create_app(login: Login, links: Links | None = None) -> ASGIApp:
-    """Return the console as an ASGI application."""
+def create_app(
+    login: Login, links: Links | None = None, routers: Sequence[APIRouter] = ()
+) -> ASGIApp:
+    """Return the console as an ASGI application, with all screens unless `routers` is given."""
     app = FastAPI(openapi_url=None, redirect_slashes=False)
     app.state.login, app.state.links = login, links or Links()
     app.get("/static/{name}")(_serve_asset)
-    for router in ROUTERS:
+    for router in routers or ROUTERS:
         app.include_router(router)
     for kind in (RefusalError, HTTPException, RequestValidationError, *KNOWN_ERRORS, Exception):
         app.add_exception_handler(kind, _show_error)

@@ -41,7 +41,8 @@ class Login(Protocol):
 class SecretLogin:
     """Admits anyone who has opened the address with the secret, as the user of this process."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Target, user: str = "", command: str = "sluice console") -> None:
+        self._user, self._command = user, command
         self.secret = secrets.token_urlsafe(24)
         self._session = secrets.token_urlsafe(24)
         self._target = target
@@ -67,9 +68,12 @@ class SecretLogin:
             raise RefusalError(
                 HTTPStatus.UNAUTHORIZED,
                 "Open the complete address that the console printed when it started. The address"
-                " changes each time you run `sluice console`.",
+                f" changes each time you run `{self._command}`.",
             )
-        return Access(self._target)
+        access = Access(self._target)
+        if self._user:
+            access.user = self._user
+        return access
 
 
 def is_equal(given: str, secret: str) -> bool:

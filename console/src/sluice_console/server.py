@@ -11,6 +11,7 @@ import uvicorn
 from sluice.errors import InvalidInputError
 from sluice.services.access import share_login
 from sluice.services.target import Target
+from starlette.types import ASGIApp
 
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
@@ -32,8 +33,15 @@ def serve_console(target: Target, port: int | None = None) -> Iterator[str]:
         ClusterError: The kubeconfig is not usable.
     """
     login = SecretLogin(share_login(target))
+    with serve_app(create_app(login), login.secret, port) as address:
+        yield address
+
+
+@contextmanager
+def serve_app(app: ASGIApp, secret: str, port: int | None) -> Iterator[str]:
+    """Serve an application on 127.0.0.1 during the block, and yield its address with the secret."""
     config = uvicorn.Config(
-        create_app(login),
+        app,
         log_config=None,
         access_log=False,  # it would contain the secret
         server_header=False,
@@ -45,7 +53,7 @@ def serve_console(target: Target, port: int | None = None) -> Iterator[str]:
     server = uvicorn.Server(config)
     with _listen(port) as listener:
         thread = Thread(target=server.run, args=([listener],), name="console", daemon=True)
-        address = f"http://127.0.0.1:{listener.getsockname()[1]}/?token={login.secret}"
+        address = f"http://127.0.0.1:{listener.getsockname()[1]}/?token={secret}"
         thread.start()
         try:
             yield address

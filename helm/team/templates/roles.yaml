@@ -46,6 +46,7 @@ rules:
 {{- $writers := append $members (dict "kind" "ServiceAccount" "name" "deployer" "namespace" (include "team.namespace" .)) }}
 {{- $readers := concat $writers (include "team.subjects" .Values.viewers | fromJsonArray) }}
 {{- $bindings := dict "team-viewer" $readers "sluice-viewer" $readers "team-deployer" $writers "sluice-editor" $writers "team-member" $members "sluice-releaser" $members }}
+{{- $_ := set $bindings "sluice-reviewer" (concat $members (include "team.subjects" .Values.reviewers | fromJsonArray)) }}
 {{- range $role, $people := dict "owner" "owners" "validator" "validators" "tester" "testers" "auditor" "auditors" "emergency" "emergency" }}
 {{- $_ := set $bindings (printf "sluice-%s" $role) (include "team.subjects" (get $.Values.governance $people) | fromJsonArray) }}
 {{- end }}

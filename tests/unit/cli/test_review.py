@@ -1,43 +1,23 @@
-"""`sluice review` on a real ledger: list, page, spreadsheet and Label Studio."""
+"""`sluice review` on a real ledger: list, spreadsheet and Label Studio."""
 
 import csv
 import json
-import re
-import threading
 from contextlib import closing
 from functools import partial
 from xml.etree import ElementTree as ET
 
-import httpx
 import pytest
 from sluice.services.review.label_studio import build_config
-from sluice.services.review.page import PageServer
-from sluice.services.review.queue import ReviewQueue
-from sluice.services.review.session import LabellingSession
-from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, DocumentKey, DocumentKind
-from sluice_ledger.records import Label, Target
+from sluice_ledger.monitoring import MAX_WAITING_REVIEWS
+from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
-from sluice_package.reference import Reference
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line, find_numbers
 from support.file_size_limit import limit_file_size
-from support.ledger.review_rows import enqueue, review_row
+from support.ledger.review_rows import IDS, INPUTS, enqueue, fill, read_labels, review_row
 from support.ledger.service import service, token_of
 from support.ledger.world import shared_postgres
 from support.messages import assert_message
-from support.models.packages import LOAN_CONTRACT
-
-IDS = ("=1+1", "00123456789012345678", "[bold]<i>ä")
-"""The request IDs in queue order."""
-INPUTS = {"label": "=SUM(A1)", "<u>": "<script>alert(1)</script>", "age": None, "a": 'x,"y"\nz'}
-
-
-def fill(ledger, classes=("0", "1")):
-    contract = LOAN_CONTRACT.model_copy(update={"classes": classes})
-    key = DocumentKey(kind=DocumentKind.REFERENCE, deployment="loans", name="loans-1")
-    ledger.put_document(key, Reference(contract=contract, rows=0, inputs={}).model_dump_json())
-    ledger.declare_targets([Target(deployment="loans", revision="loans-1", classes=classes)])
-    enqueue(ledger, [review_row(name, INPUTS, row=2) for name in reversed(IDS)])
 
 
 @pytest.fixture
@@ -51,11 +31,6 @@ def ledger(tmp_path, request):
 @pytest.fixture
 def review(tmp_path):
     return partial(sluice, tmp_path, "review")
-
-
-def read_labels(ledger):
-    rows = ledger.read_reviews("loans", 0, labelled=True).rows
-    return {row.request_id: (row.label, row.labelled_by) for row in rows}
 
 
 def edit(file, *changes):
@@ -178,46 +153,6 @@ def test_classes_are_escaped_in_the_labelling_configuration():
     classes = ['<=50K & "more"', "$cheap"]
     choices = ET.fromstring(build_config(classes)).iter("Choice")
     assert [one.get("alias", one.get("value")) for one in choices] == classes
-
-
-@pytest.fixture
-def page(ledger):
-    with PageServer(LabellingSession(ReviewQueue(ledger), "loans", "ann"), 0) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        with httpx.Client(base_url=server.url[:-1], follow_redirects=True, trust_env=False) as user:
-            yield user
-        server.shutdown()
-
-
-def assert_page(response, *names):
-    """Compare the visible text of a page with its snapshot."""
-    text = re.sub(r"(?s)<(style|script)\b.*?</\1>|<[^>]*>", " ", response.text)
-    assert_message(" ".join(text.split()), *names)
-
-
-def test_the_page_accepts_labels_and_corrects_only_its_own(ledger, page):
-    assert_page(page.post("0", data={"label": "maybe"}), "maybe")
-    assert_page(page.post("0", data={"label": "1"}), 2, 3)
-    page.post("0", data={"label": "0"})
-    ledger.take_labels([Label(request_id=IDS[1], row=2, label="0", at=1.0, by="bo")])
-    assert_page(page.post("1", data={"label": "1"}))
-    assert read_labels(ledger) == {IDS[0]: ("0", "ann"), IDS[1]: ("0", "bo")}
-    assert_page(page.get("3"))
-    enqueue(ledger, [review_row("later", INPUTS, revision="loans-1.batch")])
-    assert 'value="0" data-key="0"' in page.get("3").text
-
-
-def test_the_page_shows_values_as_text(page):
-    text = page.get("2").text
-    assert all(f"&lt;{tag}&gt;" in text and f"<{tag}>" not in text for tag in ("script", "u", "i"))
-
-
-def test_the_page_responds_only_at_its_own_address(ledger, page):
-    others = ("0", {"host": "other.example"}), ("0", {"origin": "null"}), ("../wrong/0", {})
-    for path, headers in others:
-        assert page.get(path, headers=headers).status_code == 403
-        assert page.post(path, headers=headers, data={"label": "1"}).status_code == 403
-    assert read_labels(ledger) == {}
 
 
 @pytest.mark.parametrize("name", ["q.csv", "q.json"])

@@ -1,5 +1,6 @@
 """`sluice review`: label the predictions that were selected for review."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
@@ -7,6 +8,7 @@ import typer
 from sluice.services.target import Target
 
 from sluice_cli.commands.ledger import CONTRADICTED, EncodingOption, ExitCodeOption, LedgerOption
+from sluice_cli.commands.open_ui import wait_for_interrupt
 from sluice_cli.options import (
     Output,
     OutputOption,
@@ -73,14 +75,18 @@ def label(
     ledger: LedgerOption = None,
 ) -> None:
     """Serve a local web page for labelling rows one at a time, until Ctrl-C."""
-    from sluice.services.review.page import serve_page
     from sluice.services.review.queue import find_login, open_queue
-    from sluice.services.review.session import LabellingSession
+    from sluice_console.labelling import serve_labelling
 
     from sluice_cli.output import print_text
 
     with open_queue(target, ledger, name) as queue:
-        serve_page(LabellingSession(queue, name, by.strip() or find_login()), port, print_text)
+        by, waiting, saved = by.strip() or find_login(), len(queue.read(name)), set[str]()
+        with suppress(KeyboardInterrupt), serve_labelling(queue, name, by, port, saved.add) as url:
+            rows = "1 row" if waiting == 1 else f"{waiting:,} rows"
+            print_text(f"{rows} to label; open {url} (press Ctrl-C to stop)")
+            wait_for_interrupt()
+    print_text("1 label submitted" if len(saved) == 1 else f"{len(saved):,} labels submitted")
 
 
 @app.command()

@@ -139,3 +139,10 @@ document.addEventListener("submit", (event) => {
   if (Date.now() - submittedAt < 2000) event.preventDefault();
   else submittedAt = Date.now();
 });
+
+// Single keys act only while the focus is in their section, as WCAG 2.1.4 requires.
+document.addEventListener("keydown", (event) => {
+  if (event.target.matches("input:not(:placeholder-shown)") || event.repeat || event.ctrlKey || event.altKey || event.metaKey) return;
+  const controls = event.target.closest("[data-shortcuts]")?.querySelectorAll("[data-key]") ?? [];
+  [...controls].find((one) => one.dataset.key === event.key)?.click();
+});

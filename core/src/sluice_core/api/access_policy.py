@@ -172,7 +172,8 @@ def _check_approval() -> tuple[Node, ...]:
 def build_roles() -> tuple[Node, ...]:
     """Return the roles for users. Only viewer and editor aggregate, to view and edit.
 
-    No role may write a GovernancePolicy, or change or delete a ModelApproval.
+    No role may write a GovernancePolicy, or change or delete a ModelApproval. The subresources
+    `audit` and `reviews` exist only in RBAC: the console checks them before it reads the ledger.
     """
     deciders = {role.lower(): role.verb for role in ApprovalRole} | {"emergency": OVERRIDE_VERB}
     everything = [resource.plural for resource in RESOURCES]
@@ -208,8 +209,15 @@ def build_roles() -> tuple[Node, ...]:
             "sluice-auditor",
             "",
             _rule(everything, _READ),
+            _rule([f"{MODEL_DEPLOYMENT.plural}/audit"], ["get"]),
             _rule(_ROLE_KINDS, _READ, "rbac.authorization.k8s.io"),
             _rule(_ADMISSION_KINDS, _READ, "admissionregistration.k8s.io"),
+        ),
+        _role(
+            "sluice-reviewer",
+            "",
+            _rule(everything, _READ),
+            _rule([f"{MODEL_DEPLOYMENT.plural}/reviews"], ["create", "get"]),
         ),
     )
 
