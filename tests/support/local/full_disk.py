@@ -25,6 +25,7 @@ def picture(laptop: SimulatedLaptop) -> dict[str, Any]:
     status = laptop.status
     replay = list(laptop.home.replay(NAME, 2))
     drafts = [path.name for path in laptop.home.root.rglob(".*") if path.is_file()]
+    drafts = [name for name in drafts if name != ".gitignore"]
     return {
         "phase": status.phase,
         "outcomes": [past.outcome for past in status.history],

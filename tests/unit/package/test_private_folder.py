@@ -41,3 +41,11 @@ def test_a_folder_with_unrelated_files_is_left_open_with_a_warning(open_folder, 
     assert mode(open_folder) == 0o755
     (message,) = caplog.messages
     assert_message(message, open_folder)
+
+
+def test_git_ignores_a_data_folder_but_never_a_folder_with_other_files(tmp_path, open_folder):
+    (tmp_path / "project" / ".git").mkdir(parents=True)
+    for folder in (tmp_path / "new", open_folder, tmp_path / "project"):
+        make_private(folder, OURS)
+    written = {path.parent.name: path.read_text() for path in tmp_path.rglob(".gitignore")}
+    assert written == {"new": "*\n", "home": "*\n"}

@@ -2,6 +2,8 @@
 
 import os
 import re
+import shutil
+import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import indent
@@ -11,6 +13,7 @@ from sluice_core.api.governance import KeyUse, TrustedKey
 from sluice_core.signing.errors import SigningError
 from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey, read_key_file
 
+from sluice.services.notices import warn
 from sluice.services.usage import UsageError
 
 
@@ -53,7 +56,17 @@ def create_key(file: Path, name: str = "", stage: str = "") -> SigningKey:
     with os.fdopen(descriptor, "w", encoding="ascii") as stream:
         stream.write(key.to_pem())
     file.with_name(f"{file.name}.pub").write_text(key.public.pem, encoding="ascii")
+    if _would_be_committed(file):
+        warn(f"Git does not ignore the private key {file}; move it, or add it to .gitignore")
     return described
+
+
+def _would_be_committed(file: Path) -> bool:
+    if (git := shutil.which("git")) is None:
+        return False
+    command = [git, "check-ignore", "--quiet", "--", f"./{file.name}"]
+    done = subprocess.run(command, cwd=file.parent, capture_output=True, check=False)
+    return done.returncode == 1  # 128 outside a repository
 
 
 def show_key(file: Path, name: str = "", stage: str = "") -> SigningKey:
