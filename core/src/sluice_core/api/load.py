@@ -44,6 +44,10 @@ _ADVICE_BY_ERROR = {
     "int_type": "must be an integer, without quotes",
     "bool_type": "must be true or false, without quotes",
     "tuple_type": "must be a list, such as [a, b]",
+    **dict.fromkeys(
+        ("datetime_type", "datetime_parsing", "datetime_from_date_parsing", "timezone_aware"),
+        "must be a time with a zone, such as 2027-01-31T00:00:00Z or 2027-01-31T00:00:00+01:00",
+    ),
 }
 
 
@@ -232,8 +236,15 @@ def _validate(model: type[_T], document: Mapping[str, Any]) -> _T:
         plain = json.dumps(_without_nulls(document), default=str)
         return model.model_validate_json(plain, strict=True)
     except ValidationError as invalid:
-        told = (error for error in invalid.errors() if error["type"] != _DEPENDENT_ERROR)
-        raise SpecError.from_problems(_to_problem(error, model) for error in told) from None
+        errors = (error for error in invalid.errors() if not _is_consequence(error))
+        raise SpecError.from_problems(_to_problem(error, model) for error in errors) from None
+
+
+def _is_consequence(error: Any) -> bool:
+    """Return whether another error caused this one. A list's length counts only valid items."""
+    if error["type"] == "too_short":
+        return bool(len(error["input"]) >= error["ctx"]["min_length"])
+    return bool(error["type"] == _DEPENDENT_ERROR)
 
 
 def _without_nulls(value: Any) -> Any:
@@ -272,11 +283,20 @@ def _format_error(error: Any, model: type[BaseModel]) -> str:
         case "model_type":
             known = ", ".join(_find_fields(error["loc"], model))
             return f"{where}: must be an object such as {{FIELD: VALUE}}; valid fields are {known}"
-        case "string_pattern_mismatch" if error["ctx"]["pattern"] == HTTPS_URL:
-            return f"{where}: must be an HTTPS URL with a path, such as https://HOST/PATH"
+        case "string_pattern_mismatch":
+            return f"{where}: {_explain_mismatch(error)}"
         case kind:
             said = _ADVICE_BY_ERROR.get(kind, error["msg"].removeprefix("Value error, "))
             return f"{where}: {said}"
+
+
+def _explain_mismatch(error: Any) -> str:
+    pattern, text = error["ctx"]["pattern"], error["input"]
+    if pattern == HTTPS_URL:
+        return "must be an HTTPS URL with a path, such as https://HOST/PATH"
+    if re.fullmatch(pattern, text.lower()):
+        return f"{text!r} has upper-case letters; write it in lower case"
+    return str(error["msg"])
 
 
 def _format_path(loc: tuple[str | int, ...]) -> str:

@@ -39,9 +39,11 @@ def parse_duration(text: Any) -> timedelta:
     if isinstance(text, timedelta):
         return text
     if not isinstance(text, str) or len(text) > DURATION_LENGTH or not _matches(DURATION, text):
+        remedy = "use a value such as 30s, 10m or 1h30m"
+        if days := re.fullmatch(r"([0-9]{1,3})d", str(text)):
+            remedy = f"the largest unit is the hour, so write {24 * int(days[1])}h"
         raise InvalidValueError(
-            f"{text!r} is not a valid duration; use a value such as 30s, 10m or 1h30m",
-            code="InvalidDuration",
+            f"{text!r} is not a valid duration; {remedy}", code="InvalidDuration"
         )
     span = timedelta(seconds=sum(float(n) * _UNITS[unit] for n, unit in _PART.findall(text)))
     if span > LONGEST:

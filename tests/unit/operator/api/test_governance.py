@@ -68,3 +68,20 @@ def test_an_invalid_object_is_refused_with_the_field(document, code, word):
         parse_documents([document])
     assert code in {problem.code for problem in error.value.problems}
     assert word in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("spec", "remedy"),
+    [
+        ({"namespaces": ["Default"]}, "write it in lower case"),
+        ({"classes": {"high": {"retention": "30d"}}}, "write 720h"),
+        ({"freezes": [{"from": "2027-01-01", "until": "2027-02-01T00:00:00Z"}]}, "with a zone"),
+        ({"freezes": [{"from": "2027-01-01T00:00:00Z", "until": "2027-02-01T00:00"}]}, "a zone"),
+    ],
+    ids=["case", "days", "date", "no zone"],
+)
+def test_a_typo_in_a_policy_is_one_problem_with_its_remedy(spec, remedy):
+    with pytest.raises(SpecError) as error:
+        parse_documents([policy(**spec)])
+    (problem,) = error.value.problems
+    assert remedy in problem.message
