@@ -288,7 +288,7 @@ def test_without_a_policy_nothing_is_attached_or_approved(site, models):
 
 
 def test_a_tester_decides_about_a_preview_without_a_policy(site, models):
-    site.run("delete governancepolicy/production")
+    assert "without approvals" in site.run("delete governancepolicy/production").stderr
     site.deploy(models[0])
     site.laptop.until(Phase.HEALTHY)
     steps = [{"preview": {"testers": ["qa"]}}, *PLAN["strategy"]["steps"]]
@@ -302,6 +302,29 @@ def test_a_tester_decides_about_a_preview_without_a_policy(site, models):
     assert site.decide("approve", "tester", "tester@example.com").returncode == 0
     site.laptop.home.ask(NAME, ActionVerb.RETRY, site.laptop.status.rejected[-1], "")
     assert site.laptop.until(Phase.HEALTHY).status.stable.uri == models[1]["uri"]
+
+
+def test_a_preview_waits_for_a_tester_whom_the_class_does_not_require(site, models):
+    site.release(models[0])
+    steps = [{"preview": {"testers": ["qa"]}}, *PLAN["strategy"]["steps"]]
+    site.deploy(models[1], strategy={"type": "Canary", "steps": steps})
+    site.decide("approve", "Owner", OWNER)
+    site.decide("approve", "validator", VALIDATOR)
+    site.laptop.until(Phase.PROGRESSING).run(2)
+    assert "TesterApproval" in site.run("approvals").stdout
+    signed = site.decide("approve", "tester", "tester@example.com")
+    assert (signed.stderr, signed.stdout.splitlines()[-1]) == ("", "all conditions are met")
+    assert site.client.approvals() == []
+
+
+def test_a_missing_quality_gate_is_noted_before_an_approval_is_wasted(site, models):
+    site.apply(policy(namespaces=["default"], minimumClass="High"))
+    site.deploy(models[0])
+    assert "voids earlier approvals" in site.run(f"approvals {NAME}").stdout
+
+
+def test_apply_warns_when_a_changed_policy_no_longer_governs_local_mode(site):
+    assert "without approvals" in site.apply(policy(namespaces=["prod"])).stderr
 
 
 def test_apply_guards_local_policies_and_approvals(site):

@@ -18,7 +18,9 @@ class Role(StrEnum):
     TESTER = "tester"
 
 
-RoleOption = Annotated[Role, typer.Option("--role", help="the role in which you decide")]
+RoleOption = Annotated[
+    Role, typer.Option("--role", case_sensitive=False, help="the role in which you decide")
+]
 ReasonOption = Annotated[str, typer.Option("--reason", help="the reason, which is recorded")]
 StableOption = Annotated[
     bool, typer.Option("--stable", help="select the stable model instead of the desired one")
@@ -111,7 +113,9 @@ def revoke(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: NameArgument,
     reason: ReasonOption,
-    role: Annotated[Role | None, typer.Option(help="revoke all approvals in this role")] = None,
+    role: Annotated[
+        Role | None, typer.Option(case_sensitive=False, help="revoke all approvals in this role")
+    ] = None,
     is_override: Annotated[
         bool, typer.Option("--override", help="end the emergency override instead")
     ] = False,

@@ -42,7 +42,10 @@ def check_release(
     if needs.fairness:
         yield _check_result("Fairness", evidence.fairness, note)
     if needs.signature:
-        message = f"no key of the policy has signed the package; sign it and {_ATTEST}{note}"
+        message = (
+            "no signature by a key of the policy is attached; sign the package if necessary, and"
+            f" {_ATTEST}{note}"
+        )
         if evidence.signed_by:
             message = f"signed with {', '.join(evidence.signed_by)}"
         yield Requirement(name="Signature", met=bool(evidence.signed_by), message=message)
@@ -57,7 +60,8 @@ def _check_result(name: str, passed: bool | None, note: str) -> Requirement:
     message = {
         True: f"the package passed its {check}",
         False: f"the package failed its {check}",
-        None: f"no {check} are known; train the model with them and {_ATTEST}{note}",
+        None: f"no passed {check} are attached; train the model with them if necessary, and"
+        f" {_ATTEST}{note}",
     }[passed]
     return Requirement(name=name, met=bool(passed), message=message)
 

@@ -86,11 +86,20 @@ def warn_about_policies(api: KubernetesApi, namespace: str, applied: Sequence[st
     for name in applied:
         if name not in matching:
             warn(f"{name} has no effect in local mode; add `{namespace}` to its spec.namespaces")
+    if applied and not matching:
+        _warn_ungoverned(namespace)
     if applied and len(matching) > 1:
         warn(
             f"the policies {' and '.join(matching)} match the same namespace, so no new model is"
             " released; delete all but one"
         )
+
+
+def _warn_ungoverned(namespace: str) -> None:
+    warn(
+        f"no policy governs the namespace {namespace}, so its models are rolled out without"
+        " approvals, including any that were waiting or rejected"
+    )
 
 
 def list_policies(api: KubernetesApi, namespace: str) -> list[GovernancePolicy]:
@@ -115,5 +124,8 @@ def delete_governance_object(api: KubernetesApi, namespace: str, kind: Kind, nam
             f"{name}: {kind.kind} not found; existing objects: {', '.join(known[-20:]) or 'none'}",
             code="ObjectNotFound",
         )
+    governing = list_policies(api, namespace) if kind is GOVERNANCE_POLICY else ()
     api.delete(kind, scope, name)
+    if [one.metadata.name for one in governing] == [name]:
+        _warn_ungoverned(namespace)
     return f"{kind.kind.lower()}/{name} deleted"

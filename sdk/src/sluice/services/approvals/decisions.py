@@ -19,6 +19,7 @@ from sluice.services.approvals.requests import (
     build_decision,
     find_subject,
     get_governance,
+    list_missing_sign_off,
     read_subject,
 )
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult
@@ -169,18 +170,27 @@ def record_decision(target: Target, request: ApprovalRequest, intent: Intent) ->
             code="NamespaceMismatch",
         )
     check_intent(target, request, intent)
+    is_sign_off = False
     if intent.decision not in REFUSALS:
-        _, current = read_subject(place, name, stable=request.is_stable)
+        body, current = read_subject(place, name, stable=request.is_stable)
+        is_previewed = bool(list_missing_sign_off(body, request.digest))
+        is_sign_off = is_previewed and intent.role is ApprovalRole.TESTER
         _compare(name, "model", request.digest, current.model.digest)
         _compare(name, "rollout policy", request.policy_digest, current.policy_digest)
     stored = _store(place, _build_approval(request, intent), intent)
     decision = build_decision(stored)
     if not request.policy or not place.has_controller:
         return DecisionResult(decision=decision, counted=None, unmet=())
-    body = place.wait_until(name, lambda now: _shows(now, decision.name))
+
+    def is_counted(now: Object) -> bool:
+        """The status lists a tester only if the class requires one, but any can end a preview."""
+        has_ended = is_sign_off and not list_missing_sign_off(now, request.digest)
+        return has_ended or _shows(now, decision.name)
+
+    body = place.wait_until(name, is_counted)
     subject = find_subject(place, body, stable=request.is_stable)
     unmet = tuple(one for one in subject.conditions if not one.met) if subject else ()
-    return DecisionResult(decision=decision, counted=_shows(body, decision.name), unmet=unmet)
+    return DecisionResult(decision=decision, counted=is_counted(body), unmet=unmet)
 
 
 def _build_approval(request: ApprovalRequest, intent: Intent) -> ModelApproval:

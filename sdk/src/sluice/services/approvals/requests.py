@@ -39,6 +39,7 @@ from sluice.services.governance_objects import list_policies
 from sluice.services.home import open_home
 from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice.services.local import is_running
+from sluice.services.notices import warn
 from sluice.services.plan import format_step_end
 from sluice.services.rollout_actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
 from sluice.services.rollout_wait import Model, find_desired
@@ -47,6 +48,7 @@ from sluice.services.target import Target, format_hint
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})
 """The conditions that the attestations of a package can meet."""
+_SIGN_OFF: Final = "TesterApproval"
 _DESCRIBED: Final = ("strategy", "gates", "gateTemplates", "rollback", "backend", "noDataLimit")
 
 
@@ -118,12 +120,19 @@ class Namespace:
 def list_requests(target: Target) -> list[ApprovalRequest]:
     """Return each desired or stable model that has unmet conditions."""
     place = Namespace(target)
+    bodies = place.rollouts.cluster.list(MODEL_DEPLOYMENT, place.rollouts.namespace)
+    _warn_if_stale(place, bodies)
     return [
         _build_request(place, body, subject)
-        for body in place.rollouts.cluster.list(MODEL_DEPLOYMENT, place.rollouts.namespace)
+        for body in bodies
         for subject in _list_subjects(place, body)
         if not all(one.met for one in subject.conditions)
     ]
+
+
+def _warn_if_stale(place: Namespace, bodies: Sequence[Object]) -> None:
+    if not place.has_controller and any(map(get_governance, bodies)):
+        warn("Sluice is not running, so the conditions do not reflect changes since it stopped")
 
 
 def _list_subjects(place: Namespace, body: Object) -> list[Subject]:
@@ -143,6 +152,7 @@ def read_request(
     """
     place = Namespace(target)
     body, subject = read_subject(place, name, stable=stable)
+    _warn_if_stale(place, [body])
     if _lacks_evidence(place, subject):
         found = fetch_attestations(target, subject.model, workspace)
         place.attestations.extend(found)
@@ -223,13 +233,16 @@ def _find_desired(place: Namespace, body: Object) -> Subject | None:
         return _find_previewed(place, body)
     if model is None or model.digest != governance["digest"]:  # the status is about another spec
         return None
+    conditions = tuple(
+        Condition(name=one["name"], met=one["met"], message=one["message"])
+        for one in governance.get("requirements", ())
+    )
+    if all(one.name != _SIGN_OFF for one in conditions):  # a preview needs one in every class
+        conditions += list_missing_sign_off(body, model.digest)
     return Subject(
         model=model,
         policy_digest=governance["policyDigest"],
-        conditions=tuple(
-            Condition(name=one["name"], met=one["met"], message=one["message"])
-            for one in governance.get("requirements", ())
-        ),
+        conditions=conditions,
         override=(governance.get("override") or {}).get("name", ""),
     )
 
@@ -255,14 +268,20 @@ def _find_previewed(place: Namespace, body: Object) -> Subject | None:
     steps, model = body["spec"]["strategy"].get("steps", ()), find_desired(body)
     if not any("preview" in step for step in steps) or model is None or not is_up_to_date(body):
         return None
-    status = body["status"]
-    is_waiting = (status.get("preview") or {}).get("stage") in {"Opening", "Open"}
-    sign_off = Condition(name="TesterApproval", met=False, message=status["message"])
     return Subject(
         model=model,
         policy_digest=compute_policy_digest(place.resolve_spec(body)),
-        conditions=(sign_off,) if is_waiting else (),
+        conditions=list_missing_sign_off(body, model.digest),
     )
+
+
+def list_missing_sign_off(body: Object, digest: str) -> tuple[Condition, ...]:
+    """Return the unmet condition of a preview step that waits for a tester, if there is one."""
+    status = body["status"]
+    is_waiting = (status.get("preview") or {}).get("stage") in {"Opening", "Open"}
+    if not is_waiting or (status.get("candidate") or {}).get("digest", "") != digest:
+        return ()
+    return (Condition(name=_SIGN_OFF, met=False, message=status["message"]),)
 
 
 def _build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalRequest:

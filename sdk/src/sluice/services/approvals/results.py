@@ -148,6 +148,8 @@ class ApprovalRequest:
     def list_notes(self) -> Iterator[str]:
         """Yield what limits the evidence or the comparison."""
         yield from (f"{self.model.uri}: {problem}" for problem in self.model.problems)
+        if any(one.name == "QualityGate" for one in self.unmet):
+            yield "Add the quality gate first, because that change voids earlier approvals."
         if self.stable is None:
             return
         if not self.stable.metrics:
