@@ -29,7 +29,7 @@ from support.cli.command_line import sluice
 from support.cli.printed import assert_code
 from support.ledger.rows import answered
 from support.local.audited import AuditedLaptop
-from support.local.simulated import NAME, TICK, uri
+from support.local.simulated import NAME, PLAN, TICK, uri
 from support.models.package_making import trip_package
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, digest_of, policy_body
 
@@ -102,7 +102,9 @@ def test_the_inventory_names_the_model_its_owner_and_its_class(site):
     shown = sluice(site.folder, "audit", "inventory", "--timezone", "Asia/Tokyo")
     assert f"owner: {OWNER}; risk class: Medium" in shown.stdout
     assert re.search(r"2026-01-01 09:00:\d\d \+09:00 +stable 100% +churn/2", shown.stdout)
+    assert f"{OWNER} (trainer), {VALIDATOR}" in shown.stdout
     assert "not running" in shown.stderr
+    assert "not running" in sluice(site.folder, "approvals").stderr
 
 
 def test_a_moment_has_one_traffic_split_and_a_day_has_all(site):
@@ -161,6 +163,8 @@ def continue_at(site: Site) -> AuditedLaptop:
 def test_a_revocation_changes_the_present_answer_but_not_the_past(site):
     laptop = continue_at(site)
     laptop.decide("2", VALIDATOR, "Validator", "Revoke", digest=site.package.digest)
+    (gap,) = ask(site.folder, "inventory")["gaps"]
+    assert (gap["reason"], f"Revoke by {VALIDATOR}" in gap["message"]) == ("DecisionPending", True)
     laptop.run(2)
     assert list_models(ask(site.folder, "at", site.canary.isoformat()))[1][2] == [OWNER, VALIDATOR]
     assert f"{VALIDATOR} (revoked)" in sluice(site.folder, "audit", "inventory").stdout
@@ -190,6 +194,46 @@ def test_every_kind_of_exception_is_listed_once(site):
     (retired,) = ask(site.folder, "model", "churn/2")["deployments"]
     assert retired["risk_class"] == "Medium"  # as of its last use, before the policy was removed
     assert sorted(retired["models"][0]["approvers"]) == [OWNER, VALIDATOR]
+
+
+def test_valid_approvals_beyond_those_of_the_class_are_not_shown_as_void(site):
+    steps = [{"preview": {"testers": ["qa"]}}, *PLAN["strategy"]["steps"]]
+    laptop = continue_at(site).deploy("3", strategy={"type": "Canary", "steps": steps})
+    laptop.decide("3", "second@example.com", "Validator", "Reject")
+    for by, role in (
+        ("second@example.com", "Validator"),
+        ("tester@example.com", "Tester"),
+        (OWNER.upper(), "Validator"),
+        (OWNER, "Owner"),
+        (VALIDATOR, "Validator"),
+    ):
+        laptop.run(1).decide("3", by, role)
+    laptop.run(1)
+    (model,) = ask(site.folder, "model", "churn/3")["deployments"][0]["models"]
+    states = [one["state"] for one in model["decisions"]]
+    assert states == ["", "not needed", "signed off", "no longer counted", "counted", "counted"]
+    shown = sluice(site.folder, "audit", "model", "churn/3").stdout
+    assert "(rejected)" not in shown
+    assert f"{OWNER.upper()} (" not in shown
+
+
+def test_a_model_that_the_removal_of_its_policy_released_is_an_exception(site):
+    laptop = continue_at(site).deploy("3").run(2)
+    (waiting,) = ask(site.folder, "model", digest_of("3"))["deployments"][0]["models"]
+    assert waiting["uri"] == uri("3")
+    laptop.home.objects.delete(GOVERNANCE_POLICY, "", "production")
+    laptop.until(Phase.PROGRESSING).run(1)
+    laptop.home.ask(NAME, ActionVerb.PROMOTE_FULL, laptop.status.candidate.name, "")
+    laptop.until_stable("3")
+    last = ask(site.folder, "exceptions")["exceptions"][-1]
+    assert (last["kind"], last["model"]) == ("ReleasedWithoutPolicy", "churn/3")
+    assert "ValidatorApproval" in last["reason"]
+
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
+    approve(laptop, "3")
+    laptop.run(2)
+    (model,) = ask(site.folder, "model", "churn/3")["deployments"][0]["models"]
+    assert {one["met"] for one in model["requirements"]} == {True}
 
 
 def test_a_lowered_class_is_an_exception_but_a_redacted_policy_is_not(tmp_path):

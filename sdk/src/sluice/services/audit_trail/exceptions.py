@@ -26,6 +26,7 @@ def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
     for history in trail.histories.values():
         for find in (_list_waivers, _list_immediate, _list_unapproved, _list_lowered_classes):
             found += find(history)
+        found += _list_ungoverned(history)
     return sorted(found, key=lambda one: (one.time, one.entry))
 
 
@@ -62,6 +63,22 @@ def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
             reason = _COMMAND.sub("", stable.get("message", ""))
             yield _build(entry, "UnapprovedStable", model or {}, reason)
         last = last if state[1] == "Unknown" else state
+
+
+def _list_ungoverned(history: DeploymentHistory) -> Iterator[RecordedException]:
+    """Yield each model that a policy had held, and that was promoted after the policy's removal."""
+    for entry in history.select(AuditKind.VERDICT):
+        if entry.data.get("outcome") != "Promoted" or history.is_governed(entry):
+            continue
+        assessed = [
+            one.data
+            for one in history.select(AuditKind.CLEARANCE)
+            if one.digest == entry.digest and one.sequence < entry.sequence
+        ]
+        last = next((one["requirements"] for one in assessed[::-1] if one.get("requirements")), ())
+        if unmet := ", ".join(one["name"] for one in last if not one.get("met")):
+            reason = f"The model was promoted without a policy, after it had lacked {unmet}"
+            yield _build(entry, "ReleasedWithoutPolicy", entry.data, reason)
 
 
 def _list_lowered_classes(history: DeploymentHistory) -> Iterator[RecordedException]:

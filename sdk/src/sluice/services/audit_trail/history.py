@@ -7,7 +7,10 @@ from datetime import datetime, timedelta
 from itertools import pairwise
 from typing import Any
 
-from sluice_core.governance.approvals import identify_person
+from sluice_core.api.approval import ApprovalRole
+from sluice_core.api.status import StableState
+from sluice_core.governance.approvals import TWO_PEOPLE, identify_person
+from sluice_core.governance.assessment import POLICY_UNREADABLE
 from sluice_ledger.audit import AuditEntry, AuditKind
 
 from sluice.services.audit_trail.results import (
@@ -65,7 +68,9 @@ class DeploymentHistory:
             if self._find_origin(one["digest"], one["uri"])[0] == digest:
                 return one
         if any(one.digest == digest for one in self.entries):
-            return {"revision": "", "model": "", "uri": "", "digest": digest}
+            specs = (one.data.get("spec", {}) for one in self.select(AuditKind.DEPLOYMENT))
+            uris = {one["model"].get("digest"): one["model"]["uri"] for one in specs if one}
+            return {"revision": "", "model": "", "uri": uris.get(digest, ""), "digest": digest}
         return None
 
     @property
@@ -166,20 +171,22 @@ class DeploymentHistory:
         kinds = AuditKind.APPROVAL, AuditKind.OVERRIDE
         entries = [one for kind in kinds for one in self.select(kind, time) if one.digest == digest]
         entries.sort(key=order)
-        assessed = (
-            _list_counted(one.data, digest) for one in self.select(AuditKind.CLEARANCE, time)
-        )
-        counts = [one for one in assessed if one is not None] if entries else []
+        found = (_find_parts(one.data, digest) for one in self.select(AuditKind.CLEARANCE, time))
+        assessed = [one for one in found if one is not None] if entries else []
+        counts, parts = list(map(_list_counted, assessed)), assessed[-1] if assessed else ()
         ever = {name: one for counted in counts for name, one in counted.items()}
         for place, entry in enumerate(entries):
             name = entry.data.get("name", "")
             stamp = ever.get(name, {}).get("expires") or entry.data.get("expires")
             expires = datetime.fromisoformat(stamp) if stamp else None
+            is_surplus = any(_is_surplus(entry, part) for part in parts)
             states = (
                 ("", entry.data.get("decision") not in {"Approve", "Override"}),
                 ("revoked", any(_ends(later, entry) for later in entries[place + 1 :])),
                 ("expired", expires is not None and expires <= time),
                 (COUNTED, bool(counts) and name in counts[-1]),
+                ("signed off", (is_surplus or not parts) and self._is_sign_off(entry)),
+                ("not needed", is_surplus),
                 ("no longer counted", name in ever),
             )
             yield RecordedDecision(
@@ -194,15 +201,27 @@ class DeploymentHistory:
                 entry=entry.sequence,
             )
 
+    def _is_sign_off(self, decision: AuditEntry) -> bool:
+        """Return whether a tester made the decision while the strategy had a preview step."""
+        if decision.data.get("role") != ApprovalRole.TESTER:
+            return False
+        strategy = self.find_spec(decision.time).get("spec", {}).get("strategy", {})
+        return any("preview" in step for step in strategy.get("steps", ()))
+
+    def is_governed(self, entry: AuditEntry) -> bool:
+        """Return whether the last assessment before an entry was made under a policy."""
+        earlier = [one for one in self.select(AuditKind.CLEARANCE) if one.sequence < entry.sequence]
+        return bool(earlier) and (earlier[-1].is_redacted or _has_policy(earlier[-1].data))
+
     def _find_requirements(self, digest: str, time: datetime, role: str) -> tuple[Plain, ...]:
         assessed = [one for one in self.select(AuditKind.CLEARANCE, time) if one.digest == digest]
         promotions = [
-            one.sequence
+            one
             for one in self.select(AuditKind.VERDICT, time)
             if one.digest == digest and one.data.get("outcome") == "Promoted"
         ]
-        if promotions and role != "candidate":
-            assessed = [one for one in assessed if one.sequence < promotions[-1]] or assessed
+        if promotions and role != "candidate" and self.is_governed(last := promotions[-1]):
+            assessed = [one for one in assessed if one.sequence < last.sequence] or assessed
         found = assessed[-1].data.get("requirements", ()) if assessed and digest else ()
         return tuple({"name": "", "met": False, "message": "", **one} for one in found)
 
@@ -211,15 +230,36 @@ def _list_shares(entry: AuditEntry) -> list[Plain]:
     return list(entry.data.get("revisions", ()))
 
 
-def _list_counted(clearance: Plain, digest: str) -> dict[str, Plain] | None:
-    """Return the approvals and overrides in effect by name, or None if it is about other models."""
-    if not clearance.get("policy") and not clearance.get("requirements"):
-        return {}
-    parts = [
-        one for one in (clearance, clearance.get("stable") or {}) if one.get("digest") == digest
-    ]
+def _has_policy(clearance: Plain) -> bool:
+    return bool(clearance.get("policy") or clearance.get("requirements"))
+
+
+def _find_parts(clearance: Plain, digest: str) -> Sequence[Plain] | None:
+    """Return the assessments of a digest: none without a policy, None if it is about others."""
+    if not _has_policy(clearance):
+        return ()
+    parts = clearance, clearance.get("stable") or {}
+    return [one for one in parts if one.get("digest") == digest] or None
+
+
+def _list_counted(parts: Iterable[Plain]) -> dict[str, Plain]:
+    """Return the approvals and overrides in effect, by name."""
     found = (one for part in parts for one in (*part.get("approvers", ()), part.get("override")))
-    return {one["name"]: one for one in found if one} if parts else None
+    return {one["name"]: one for one in found if one}
+
+
+def _is_surplus(decision: AuditEntry, assessment: Plain) -> bool:
+    """Return whether an approval fits the assessment, whose class needs no more in that role."""
+    role, person = decision.data.get("role"), identify_person(decision.actor)
+    if not role or decision.data.get("policyDigest") != assessment.get("policyDigest"):
+        return False
+    approvers = assessment.get("approvers", ())
+    if any(identify_person(one["by"]) == person and one["role"] != role for one in approvers):
+        return False
+    if "requirements" not in assessment:  # that of the stable model
+        return assessment.get("state") == StableState.APPROVED
+    unmet = {one.get("name") for one in assessment["requirements"] if not one.get("met")}
+    return unmet.isdisjoint({f"{role}Approval", TWO_PEOPLE, POLICY_UNREADABLE})
 
 
 def _ends(later: AuditEntry, earlier: AuditEntry) -> bool:

@@ -26,7 +26,13 @@ from sluice.services.audit_trail.results import (
     TracedPrediction,
 )
 from sluice.services.audit_trail.times import Period, format_time
-from sluice.services.audit_trail.trail import AuditSource, AuditTrail, has_stable, open_trail
+from sluice.services.audit_trail.trail import (
+    DECISION_PENDING,
+    AuditSource,
+    AuditTrail,
+    has_stable,
+    open_trail,
+)
 from sluice.services.local import is_running
 from sluice.services.notices import warn
 
@@ -51,7 +57,8 @@ def list_inventory(source: AuditSource) -> ServingHistory:
     with open_trail(source) as trail:
         now = find_present(trail)
         gaps = trail.list_gaps(now, now)
-        behind = {(one.namespace, one.deployment) for one in gaps if one.until is None}
+        ongoing = (one for one in gaps if one.until is None and one.reason != DECISION_PENDING)
+        behind = {(one.namespace, one.deployment) for one in ongoing}
         rows: list[AuditedDeployment] = []
         for key, history in trail.histories.items():
             found = list(history.list_periods(Period(now, now)))
@@ -102,8 +109,9 @@ def trace_request(source: AuditSource, request_id: str, name: str | None = None)
         if not found:
             raise NotFoundError(
                 f"the ledger has no prediction for the request {request_id!r}; check the ID. A"
-                " prediction arrives within seconds, and is deleted by retention or an erasure. To"
-                " see what served at a known time, use `sluice audit at TIME`",
+                " prediction arrives within seconds, and is deleted by retention or an erasure."
+                " Requests of testers in a preview are not recorded. To see what served at a known"
+                " time, use `sluice audit at TIME`",
                 code="RequestNotFound",
             )
         times = [one.time for one in found]

@@ -70,8 +70,8 @@ class RecordedDecision:
     """An approval, rejection, revocation or override of a model.
 
     Attributes:
-        state: For an approval or override: `counted`, `revoked`, `expired`, `no longer counted`
-            or `not counted`, at the time in question.
+        state: For an approval or override: `counted`, `revoked`, `expired`, `signed off`,
+            `not needed`, `no longer counted` or `not counted`, at the time in question.
         by_trainer: Whether the person is also one of the model's trainers.
     """
 
@@ -99,7 +99,7 @@ class AuditedModel:
         mirror: The percentage of requests that it got a copy of.
         approvers: The people whose approvals the operator counted.
         requirements: The `name`, `met` and `message` of each requirement of its risk class. For a
-            promoted model, they are those at its promotion.
+            model that was promoted under a policy, they are those at its promotion.
     """
 
     revision: str

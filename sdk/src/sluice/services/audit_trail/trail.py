@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
@@ -10,8 +10,15 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from sluice_kube.errors import SluiceError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
+from sluice_kube.errors import RefusedError, SluiceError
+from sluice_kube.resources import (
+    MODEL_APPROVAL,
+    MODEL_DEPLOYMENT,
+    Kind,
+    Object,
+    name_of,
+    namespace_of,
+)
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery, list_entries
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
@@ -30,6 +37,7 @@ _OF_DEPLOYMENT: Final = (
     *(AuditKind.DEPLOYMENT, AuditKind.TRAFFIC, AuditKind.CLEARANCE, AuditKind.APPROVAL),
     *(AuditKind.OVERRIDE, AuditKind.ACTION, AuditKind.VERDICT, AuditKind.TOKEN),
 )
+DECISION_PENDING: Final = "DecisionPending"
 _NO_LEDGER: Final = frozenset({"LedgerNotFound", "ComponentNotInstalled"})
 
 
@@ -54,6 +62,8 @@ class AuditTrail:
     name: str = ""
     """The only deployment of interest, if there is one."""
     live: Mapping[Key, Object] = field(default_factory=dict)
+    decisions: Sequence[Object] = ()
+    """The ModelApprovals that exist now."""
     _origins: dict[str, RecordedTraining | None] = field(default_factory=dict)
 
     def read(self, query: AuditQuery, *, everywhere: bool = False) -> list[AuditEntry]:
@@ -102,6 +112,7 @@ class AuditTrail:
     def list_gaps(self, since: datetime | None, until: datetime | None) -> list[AuditGap]:
         """Return the gaps that overlap a period."""
         gaps = [*self._list_recorded_gaps(), *self._list_restores(), *self._list_unrecorded()]
+        gaps += self._list_pending_decisions()
         return [
             one
             for one in gaps
@@ -167,6 +178,22 @@ class AuditTrail:
                 since=traffic[-1].time if traffic else created,
             )
 
+    def _list_pending_decisions(self) -> Iterator[AuditGap]:
+        """Yield a gap for each decision that the operator has not recorded."""
+        recorded = {one.id for history in self.histories.values() for one in history.entries}
+        for body in self.decisions:
+            spec, metadata = body.get("spec") or {}, body["metadata"]
+            history = self.histories.get((namespace_of(body), spec.get("target", "")))
+            if history and history.entries and metadata.get("uid") not in recorded:
+                yield AuditGap(
+                    reason=DECISION_PENDING,
+                    message=f"The decision {spec.get('decision')} by {spec.get('by')} is not in the"
+                    " log yet; it appears once the operator records it",
+                    namespace=history.namespace,
+                    deployment=history.name,
+                    since=_parse_time(metadata.get("creationTimestamp")),
+                )
+
 
 def has_stable(body: Object) -> bool:
     """Return whether a live deployment has a stable revision."""
@@ -182,9 +209,12 @@ def open_trail(source: AuditSource, name: str | None = None) -> Iterator[AuditTr
         ClusterError: The cluster's ledger cannot be reached.
     """
     live: dict[Key, Object] = {}
+    decisions: Sequence[Object] = ()
     if not source.url:
         deliver_pending(source.target, source.workspace)
         live = _list_live(source.target, name)  # before the log, which can then only be newer
+        with suppress(RefusedError):  # a user without the role, or a cluster without the CRD
+            decisions = _list_objects(source.target, MODEL_APPROVAL) if live else ()
     with ExitStack() as resources:
         ledger = None
         try:
@@ -192,13 +222,19 @@ def open_trail(source: AuditSource, name: str | None = None) -> Iterator[AuditTr
         except (LedgerError, SluiceError) as error:
             if not (live and error.code in _NO_LEDGER):
                 raise
-        yield AuditTrail(source=source, ledger=ledger, name=name or "", live=live)
+        yield AuditTrail(
+            source=source, ledger=ledger, name=name or "", live=live, decisions=decisions
+        )
+
+
+def _list_objects(target: Target, kind: Kind) -> Sequence[Object]:
+    rollouts = open_rollouts(target)
+    return rollouts.cluster.list(kind, rollouts.namespace)
 
 
 def _list_live(target: Target, name: str | None) -> dict[Key, Object]:
     try:
-        rollouts = open_rollouts(target)
-        bodies = rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
+        bodies = _list_objects(target, MODEL_DEPLOYMENT)
     except SluiceError as error:
         if not error.code.endswith(("Forbidden", "NotInstalled")):
             raise

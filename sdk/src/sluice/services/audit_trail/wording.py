@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from typing import Any, Final
 
+from sluice_core.governance.approvals import identify_person
 from sluice_core.text import format_count
 from sluice_ledger.audit import AuditEntry, AuditKind
 
@@ -117,12 +118,14 @@ def format_requirements(model: AuditedModel) -> list[Row]:
 
 def format_approvers(model: AuditedModel) -> str:
     """Name the approvers and any override. An approval that does not count has its state."""
+    counted = set(map(identify_person, model.approvers))
+    trainers = {one.by for one in model.decisions if one.by_trainer}
     names = [
-        *model.approvers,
+        *(f"{name} (trainer)" if name in trainers else name for name in model.approvers),
         *(
             f"{one.by} ({_format_state(one)})"
             for one in model.decisions
-            if one.state and (one.by not in model.approvers or one.decision == "Override")
+            if one.state and (identify_person(one.by) not in counted or one.decision == "Override")
         ),
         *(f"{one.by} (rejected)" for one in model.decisions if _is_standing_rejection(one, model)),
     ]
@@ -136,7 +139,12 @@ def _format_state(decision: RecordedDecision) -> str:
 
 
 def _is_standing_rejection(decision: RecordedDecision, model: AuditedModel) -> bool:
-    return decision.decision == "Reject" and decision.by not in model.approvers
+    """Return whether it is a rejection that no later approval by the same person has lifted."""
+    person = identify_person(decision.by)
+    later = model.decisions[model.decisions.index(decision) + 1 :]
+    return decision.decision == "Reject" and not any(
+        one.decision == "Approve" and identify_person(one.by) == person for one in later
+    )
 
 
 def format_share(role: str, weight: int, mirror: int) -> str:
