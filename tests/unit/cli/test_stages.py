@@ -3,6 +3,7 @@
 import json
 import shutil
 import stat
+import subprocess
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
@@ -16,14 +17,16 @@ from sluice_core.api.governance import TrustedKey
 from sluice_core.api.load import load_documents
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_kube.resources import MODEL_ATTESTATION
+from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
 from sluice_operator.laptop.home import Home
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from support.cli.command_line import sluice
+from support.cli.printed import assert_code
 from support.local.simulated import HEALTHY, NAME, uri
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package
+from support.rollout.clearance import VALIDATOR, approval_body
 from support.servers.object_store import object_store
 from support.signing import KEY_ID, Stage
 
@@ -86,6 +89,13 @@ def test_a_new_key_is_private_and_prints_as_a_policy_entry(tmp_path):
     assert_refused(sluice(tmp_path, "key", "create", "Stage 2026.key"), "KeyExists")
     assert_refused(sluice(tmp_path, "key", "create", "k", "--stage", "A"), "InvalidOptions")
     assert not (tmp_path / "k").exists()
+
+
+def test_a_new_key_that_git_would_commit_is_reported(tmp_path):
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text("ignored.key\n")
+    assert "Git does not ignore" in sluice(tmp_path, "key", "create", "keys/ci.key").stderr
+    assert "Git" not in sluice(tmp_path, "key", "create", "ignored.key").stderr
 
 
 def test_training_signs_the_version_beside_its_package(site):
@@ -271,6 +281,16 @@ def test_a_skipped_rollout_is_not_promoted(site, staging):
     file = staging.home.root / "churn.yaml"
     assert_refused(promote(site, staging, "--to-file", file), "StageNotPassed", "skipped")
     assert not file.exists()
+
+
+def test_a_mistyped_destination_and_a_rejection_in_the_stage_are_reported(site, staging, tmp_path):
+    mistyped = promote(site, staging, "--to-home", tmp_path / "other")
+    assert_code(mistyped.stderr, "DestinationNotFound", "other")
+    assert not (tmp_path / "other").exists()
+    rejection = approval_body((site.digest, site.digest), VALIDATOR, "Validator", "Reject")
+    staging.home.objects.create(MODEL_APPROVAL, rejection)
+    done = promote(site, staging.run(2), "--to-file", tmp_path / "churn.yaml")
+    assert f"{VALIDATOR} rejected the model" in done.stderr
 
 
 def test_attest_submits_each_attestation_once(site, tmp_path):

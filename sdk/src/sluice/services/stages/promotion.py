@@ -17,6 +17,7 @@ from sluice_components.registry_address import find_local_path
 from sluice_components.workspace import make_workspace
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.load import load_documents, parse, parse_documents
+from sluice_core.api.status import StableState
 from sluice_core.errors import SpecError
 from sluice_core.signing.stage import parse_statement, require_passed
 from sluice_kube.errors import ConflictError, ForbiddenError
@@ -118,7 +119,7 @@ def promote_model(request: PromotionRequest) -> Promotion:
     """
     name, site = request.name, request.destination
     if site and not site.target.is_cluster:
-        local.check_workspace(site.target.home, site.workspace)
+        _check_local_destination(site)
     source = open_rollouts(request.source.target)
     body = source.find(name)
     stable = choose_stable(body)
@@ -130,6 +131,7 @@ def promote_model(request: PromotionRequest) -> Promotion:
         )
     statement = read_statement(source, name, stable.digest)
     require_passed(parse_statement(statement.text).claim, datetime.now(UTC), replaces=False)
+    _warn_if_lapsed(name, body)
     rollouts = open_rollouts(site.target) if site else None
     current = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) if rollouts else None
     document = _choose_document(request, body, current)
@@ -155,6 +157,27 @@ def promote_model(request: PromotionRequest) -> Promotion:
         attestations=tuple(names),
         statement=statement,
     )
+
+
+def _check_local_destination(site: Site) -> None:
+    """Refuse a mistyped path, because a new state directory has no policy that checks anything."""
+    if not site.target.home.is_dir():
+        raise SpecError(
+            f"{site.target.home}: the destination's state directory does not exist; check the path,"
+            " or create it by applying its GovernancePolicy with `sluice apply --home`",
+            code="DestinationNotFound",
+        )
+    local.check_workspace(site.target.home, site.workspace)
+
+
+def _warn_if_lapsed(name: str, source: Object) -> None:
+    """Report what the statement does not contain, and the next stage therefore cannot see."""
+    assessed = (source["status"].get("governance") or {}).get("stable") or {}
+    if assessed.get("state") == StableState.LAPSED:
+        warn(
+            f"{name}: the model is no longer approved in this stage, which its statement does not"
+            f" show; inform the approvers of the next stage. {assessed['message']}"
+        )
 
 
 def _choose_document(request: PromotionRequest, source: Object, current: Object | None) -> Object:
