@@ -1,19 +1,85 @@
-"""The overview of all deployments."""
+"""The overview: what needs a person, and all deployments."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
 
 from fastapi import APIRouter, Response
-from sluice.services.access import VIEW_DEPLOYMENTS
-from sluice.services.rollouts import build_current_view
+from sluice.services.overview.attention import Finding
+from sluice.services.overview.listing import LIST_DEPLOYMENTS, read_overview
 
+from sluice_console.rendering import build_link
 from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
+FINDINGS_PER_PAGE: Final = 8
+ROWS_PER_PAGE: Final = 50
+
+
+@dataclass(frozen=True, slots=True)
+class _Page:
+    items: Sequence[object]
+    number: int
+    last: int
+    total: int
 
 
 @router.get("/")
-def show_overview(visit: CurrentVisit) -> Response:
-    """List the deployments that the user can see."""
-    rows = []
-    for body in visit.access.list_objects(VIEW_DEPLOYMENTS.kind):
-        namespace = body["metadata"]["namespace"]
-        rows.append((namespace, build_current_view(visit.access.select(namespace), body)))
-    return visit.render("console/overview.html", rows=rows)
+def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the address
+    visit: CurrentVisit,
+    namespace: str = "",
+    q: str = "",
+    phase: str = "",
+    risk: str = "",
+    page: int = 1,
+    topic: str = "",
+    needs: int = 1,
+) -> Response:
+    """Show what needs a person, and the deployments that the user can see."""
+    namespace = namespace.strip()
+    if namespace:
+        visit.require(LIST_DEPLOYMENTS, namespace)
+    overview = read_overview(visit.access, namespace)
+    rows = [
+        row
+        for row in overview.rows
+        if row.matches(q) and phase in {"", row.phase} and risk in {"", row.risk_class}
+    ]
+    findings = [one for one in overview.findings if topic in {"", one.topic.name.lower()}]
+    home = namespace or ("" if overview.rows else visit.access.namespaces[0])
+    pages = {"page": page if page > 1 else None, "needs": needs if needs > 1 else None}
+    query = {"namespace": namespace, "q": q, "phase": phase, "risk": risk, "topic": topic}
+    return visit.render(
+        "console/overview.html",
+        overview=overview,
+        rows=_select_page(rows, page, ROWS_PER_PAGE),
+        findings=_select_page(findings, needs, FINDINGS_PER_PAGE),
+        topics=Counter(one.topic for one in overview.findings),
+        query=query,
+        vary=partial(build_link, **query, **pages),
+        locate=_locate,
+        target=visit.access.select(home or overview.rows[0].namespace),
+        denial=visit.access.find_denial(LIST_DEPLOYMENTS, home) if home else "",
+    )
+
+
+def _select_page(items: Sequence[object], number: int, size: int) -> _Page:
+    """Return the nearest page that exists, because a list can shrink between two refreshes."""
+    last = max(1, -(-len(items) // size))
+    number = min(max(number, 1), last)
+    return _Page(items[(number - 1) * size : number * size], number, last, len(items))
+
+
+def _locate(finding: Finding) -> str:
+    deployment = "deployments", finding.namespace, finding.deployment
+    match finding.screen:
+        case "incident":
+            return build_link("incidents", finding.namespace, finding.key)
+        case "approval":
+            return build_link(*deployment, "approval")
+        case "stable approval":
+            return build_link(*deployment, "approval", model="stable")
+        case _:
+            return build_link(*deployment)

@@ -1,0 +1,1 @@
+"""Summarizes all deployments, and finds what needs a person."""

@@ -1,0 +1,300 @@
+"""Finds what needs a person in a deployment's status or in an incident."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from enum import IntEnum
+from typing import Final
+
+from sluice_core.api.approval import ApprovalRole
+from sluice_core.api.incident import Incident, IncidentState
+from sluice_core.api.metric import GateRole, Metric
+from sluice_core.api.status import StableState
+from sluice_core.api.stream import STREAM_LAGGING
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION
+from sluice_core.model_name import format_model
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Verdict
+from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_operator.rollout.status import PauseReason
+
+from sluice.services.rollout_wait import SLOW_SECONDS, find_desired
+from sluice.services.rollouts import is_up_to_date
+
+
+class Topic(IntEnum):
+    """Why a person is needed. The most urgent comes first."""
+
+    OUTAGE = 1
+    DEGRADED = 2
+    ROLLBACK = 3
+    INCIDENT = 4
+    APPROVAL = 5
+    PAUSED = 6
+    STALLED = 7
+    NO_DATA = 8
+    WARNING = 9
+
+    @property
+    def label(self) -> str:
+        """The topic's name for display."""
+        return self.name.replace("_", " ").capitalize()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """One thing that needs a person."""
+
+    topic: Topic
+    namespace: str
+    deployment: str
+    sentence: str
+    detail: str
+    """The cause, as the controller or the monitor reported it."""
+    since: datetime | None
+    screen: str = "rollout"
+    """Where a person acts: `rollout`, `approval`, `stable approval` or `incident`."""
+    key: str = ""
+    """Distinguishes the findings of one deployment and topic. For an incident, it is its name."""
+
+
+_PAUSES: Final = {
+    PauseReason.MANUAL: "was paused by a user",
+    PauseReason.STEP: "has reached a pause step, and waits until you resume it",
+    PauseReason.INCONCLUSIVE: "is paused, because its gates reached no verdict in time",
+    PauseReason.UNPROVEN: "is paused, because it is not proven safe for more traffic",
+    PauseReason.UNAPPROVED: "is paused, because it was not approved in time",
+    PauseReason.NO_METRICS: "is paused, because a gate receives no data",
+    PauseReason.TRAFFIC_DRIFT: "is paused, because the router does not split traffic as desired",
+    PauseReason.STABLE_AWAY: "is paused, because the stable model is unavailable",
+    PauseReason.INCOMPATIBLE: "is paused, because its inputs or outputs would break clients",
+}
+_CAUSES: Final = {
+    "UserAction": " by a user",
+    "CandidateFailed": ", because it failed to start",
+    "RejectsRequests": ", because it rejected requests",
+    "MetricsTimeout": ", because a gate received no data",
+    "Inconclusive": ", because its gates reached no verdict in time",
+    "Unapproved": ", because it was not approved in time",
+    "NotReadyWithTraffic": ", because it became unavailable",
+    "NotReadyAfterRestart": ", because it became unavailable",
+}
+_HARMS: Final[dict[str, str]] = {
+    Metric.ERROR_RATE: "it failed too many requests",
+    Metric.LATENCY_EXCEEDANCE: "it was too slow",
+    Metric.ACCURACY: "it was less accurate",
+    Metric.MEAN_ABSOLUTE_ERROR: "its prediction errors were larger",
+    Metric.BUSINESS_KPI: "it harmed a business metric",
+    Metric.REJECTION_RATE: "it rejected too many requests",
+    Metric.PREDICTION_SHIFT: "its predictions differed too much",
+    Metric.FEATURE_SKEW: "its features differed from those in training",
+}
+_WARNINGS: Final = {
+    (STREAM_LAGGING, "True"): "The stream is not scored in time.",
+    ("AccessEnforced", "False"): "Authentication and rate limits are not enforced as specified.",
+    ("NotificationsDelivered", "False"): "Notifications are not delivered.",
+}
+"""The sentence for each type and status of a condition."""
+_WAITS: Final = {
+    "WaitingForApproval": (Topic.APPROVAL, "waits for a manual approval to continue", "rollout"),
+    "WaitingForSignOff": (Topic.APPROVAL, "waits for a tester's sign-off", "approval"),
+    "PreviewUnavailable": (Topic.STALLED, "cannot be reached by its testers", "rollout"),
+    "Suspended": (Topic.PAUSED, "is suspended by `spec.suspend`", "rollout"),
+}
+"""The topic, predicate and screen for each status code."""
+
+
+def name_revision(revision: Object | None) -> str:
+    """Return the name and version of a revision's model, or "" if there is no revision."""
+    return str(revision.get("model") or format_model(revision["uri"])) if revision else ""
+
+
+def name_desired(body: Object) -> str:
+    """Return the name and version of the model that the spec selects."""
+    return format_model(
+        model.uri if (model := find_desired(body)) else body["spec"]["model"]["uri"]
+    )
+
+
+def describe_incident(incident: Incident, namespace: str) -> Finding:
+    """Return the finding for an incident that is not closed."""
+    status = incident.status
+    is_taken = status.state is IncidentState.ACKNOWLEDGED
+    state = "is acknowledged, but not resolved" if is_taken else "is open"
+    return Finding(
+        topic=Topic.WARNING if is_taken or status.severity == "info" else Topic.INCIDENT,
+        namespace=namespace,
+        deployment=incident.spec.deployment,
+        sentence=f"Incident {incident.metadata.name} {state}.",
+        detail=status.summary,
+        since=status.opened_at,
+        screen="incident",
+        key=incident.metadata.name,
+    )
+
+
+class Inspection:
+    """The findings in the status of one deployment."""
+
+    def __init__(self, body: Object) -> None:
+        self._body = body
+        self._status: Object = body.get("status") or {}
+        self._conditions = {one["type"]: one for one in self._status.get("conditions", ())}
+        self._stable = name_revision(self._status.get("stable"))
+        self._candidate = name_revision(self._status.get("candidate"))
+
+    def list_findings(self, *, is_running: bool) -> Iterator[Finding]:
+        """Yield the findings. Without a controller, only those that outlast a restart."""
+        if is_running:
+            yield from self._check_serving()
+            yield from self._check_progress()
+            yield from self._check_conditions()
+        if self._status and is_up_to_date(self._body):
+            yield from self._check_rollback()
+            yield from self._check_clearance()
+            yield from self._check_waits()
+
+    def _find(
+        self, topic: Topic, sentence: str, detail: str, since: str | None, screen: str = "rollout"
+    ) -> Finding:
+        return Finding(
+            topic=topic,
+            namespace=namespace_of(self._body),
+            deployment=name_of(self._body),
+            sentence=sentence,
+            detail=detail,
+            since=datetime.fromisoformat(since).astimezone(UTC) if since else None,
+            screen=screen,
+            key=screen,
+        )
+
+    def _report(self, topic: Topic, sentence: str, one: Object, screen: str = "rollout") -> Finding:
+        """Return a finding whose details are in a condition."""
+        return self._find(topic, sentence, one["message"], one.get("lastTransitionTime"), screen)
+
+    def _get_condition(self, kind: str, status: str) -> Object | None:
+        found = self._conditions.get(kind)
+        return found if found and found["status"] == status else None
+
+    def _check_serving(self) -> Iterator[Finding]:
+        status = self._status
+        if status.get("phase") == Phase.FAILED:
+            sentence = f"{self._candidate or name_desired(self._body)} failed to start."
+            yield self._find(Topic.OUTAGE, sentence, status["message"], status.get("since"))
+        ready = self._get_condition("Ready", "False")
+        if not ready or not self._stable or status["phase"] == Phase.TERMINATING:
+            return
+        if ready["reason"] == "RequestsFailing":
+            sentence = f"{self._stable} rejects or fails nearly all requests."
+            yield self._report(Topic.DEGRADED, sentence, ready)
+        else:
+            yield self._report(Topic.OUTAGE, f"The stable model {self._stable} is down.", ready)
+
+    def _check_rollback(self) -> Iterator[Finding]:
+        status = self._status
+        if retreat := status.get("retreat"):
+            if retreat["outcome"] not in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
+                return
+            lead, ending = f"{self._candidate} is being rolled back", retreat
+        elif status["phase"] == Phase.ROLLED_BACK and not self._get_waiting():
+            desired = find_desired(self._body)
+            history = reversed(status.get("history", ()))
+            own = (one for one in history if desired and desired.matches(one["revision"]))
+            ending = next(own, {})
+            lead = f"{name_desired(self._body)} was rolled back"
+            if ending.get("outcome") in {None, Outcome.PROMOTED}:  # an undo after the bake
+                ending = {"cause": status["message"]}
+        else:
+            return
+        cause = _CAUSES.get(ending.get("code", ""), "")
+        if ending.get("code") == "GateHarm":
+            gate = ending["cause"].partition(":")[0].removeprefix("Gate ")
+            metric = {one["name"]: one["metric"] for one in status.get("gates", ())}.get(gate, "")
+            cause = ", because " + _HARMS.get(metric, f"the gate `{gate}` proved harm")
+        since = ending.get("endedAt") or status.get("since")
+        yield self._find(Topic.ROLLBACK, f"{lead}{cause}.", ending["cause"], since)
+
+    def _get_waiting(self) -> Object:
+        return (self._status.get("governance") or {}).get("waiting") or {}
+
+    def _check_clearance(self) -> Iterator[Finding]:
+        governance = self._status.get("governance") or {}
+        stable = governance.get("stable") or {}
+        if stable.get("state") in {StableState.LAPSED, StableState.UNAPPROVED}:
+            since = self._conditions.get("Approved", {}).get("lastTransitionTime")
+            sentence = f"{self._stable} serves without a valid approval."
+            topic = Topic.APPROVAL if stable["state"] == StableState.LAPSED else Topic.WARNING
+            yield self._find(topic, sentence, "", since, "stable approval")
+        if not (waiting := self._get_waiting()):
+            return
+        unmet = [one for one in governance.get("requirements", ()) if not one["met"]]
+        names = {one["name"] for one in unmet}
+        other = [one for one in unmet if one["name"] not in APPROVAL_REQUIREMENTS - {NO_REJECTION}]
+        predicate = "is held by the governance policy"
+        if NO_REJECTION in names:
+            predicate = "was rejected"
+        elif roles := [role for role in ApprovalRole if f"{role}Approval" in names]:
+            predicate = f"waits for approval by the {' and the '.join(roles).lower()}"
+        elif names & APPROVAL_REQUIREMENTS:
+            predicate = "waits for approval by a second person"
+        sentence = f"{name_revision(waiting['revision'])} {predicate}."
+        detail = "; ".join(f"{one['name']}: {one['message']}" for one in other)
+        yield self._find(Topic.APPROVAL, sentence, detail, waiting.get("since"), "approval")
+
+    def _check_waits(self) -> Iterator[Finding]:
+        status, subject = self._status, self._candidate or self._stable
+        if pause := status.get("pause"):
+            sentence = f"{subject} {_PAUSES.get(pause['reason'], 'is paused')}."
+            yield self._find(Topic.PAUSED, sentence, pause["message"], pause.get("since"))
+        elif status.get("code") in _WAITS:
+            topic, predicate, screen = _WAITS[status["code"]]
+            since = (status.get("step") or {}).get("since") or status.get("since")
+            detail = status["message"] if topic is Topic.STALLED else ""
+            sentence = f"{subject or name_desired(self._body)} {predicate}."
+            yield self._find(topic, sentence, detail, since, screen)
+
+    def _check_progress(self) -> Iterator[Finding]:
+        status = self._status
+        if not status or not is_up_to_date(self._body):
+            since = None if status else self._body["metadata"].get("creationTimestamp")
+            sentence = "The controller has not processed the latest change."
+            yield self._find(Topic.STALLED, sentence, "", since)
+        elif status["phase"] == Phase.FAILED or status.get("pause"):
+            return
+        elif stalled := self._get_condition("Stalled", "True"):
+            yield self._report(Topic.STALLED, "The rollout cannot continue.", stalled)
+        elif error := status["traffic"].get("error"):
+            sentence = "The traffic split cannot be verified."
+            yield self._find(Topic.STALLED, sentence, error, status.get("driftSince"))
+        elif status["phase"] in {Phase.INITIALIZING, Phase.PREPARING} and not self._get_waiting():
+            if status.get("code") not in _WAITS and _is_long_ago(since := status.get("since")):
+                sentence = f"{self._candidate or self._stable} has not started yet."
+                yield self._find(Topic.STALLED, sentence, status["message"], since)
+        elif status.get("verdict"):  # gates are being evaluated
+            yield from self._check_data()
+
+    def _check_data(self) -> Iterator[Finding]:
+        status, subject = self._status, self._candidate or self._stable
+        if blind := self._get_condition("MetricsAvailable", "False"):
+            yield self._report(Topic.NO_DATA, f"A gate of {subject} receives no data.", blind)
+            return
+        since = (status.get("step") or {}).get("since")
+        if status.get("code") != "WaitingForGates" or not _is_long_ago(since):
+            return
+        gates = (one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE)
+        empty = (one for one in gates if one["verdict"] != Verdict.SAFE and not one["samples"])
+        if names := [f"`{one['name']}`" for one in empty if one["name"] in status["message"]]:
+            sentence = f"{subject} waits for data: {', '.join(names)} counted nothing so far."
+            detail = "Gates need traffic, and a quality gate also needs labels."
+            yield self._find(Topic.NO_DATA, sentence, detail, since)
+
+    def _check_conditions(self) -> Iterator[Finding]:
+        for (kind, status), sentence in _WARNINGS.items():
+            if (one := self._get_condition(kind, status)) and one["reason"] != "NoStableRevision":
+                yield replace(self._report(Topic.WARNING, sentence, one), key=kind)
+
+
+def _is_long_ago(moment: str | None) -> bool:
+    if not moment:
+        return False
+    return (datetime.now(UTC) - datetime.fromisoformat(moment)).total_seconds() > SLOW_SECONDS

@@ -1,0 +1,180 @@
+"""Reads all deployments and incidents that a user can see, and summarizes each in one row."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from sluice_core.api.incident import Incident, IncidentState
+from sluice_core.api.metric import GateRole
+from sluice_core.errors import DamagedError
+from sluice_core.phase import Phase
+from sluice_core.types import Verdict
+from sluice_kube.errors import SluiceError, UnavailableError
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of
+from sluice_operator.laptop.home import NAMESPACE
+
+from sluice.services.access import Access, Right
+from sluice.services.error_messages import format_message
+from sluice.services.home import open_home
+from sluice.services.local import is_running
+from sluice.services.monitor.objects import parse_object
+from sluice.services.overview.attention import (
+    Finding,
+    Inspection,
+    describe_incident,
+    name_desired,
+    name_revision,
+)
+from sluice.services.rollouts import STOPPED, is_up_to_date
+from sluice.services.target import Target
+
+LIST_DEPLOYMENTS: Final = Right(verb="list", kind=MODEL_DEPLOYMENT, role="sluice-viewer")
+LIST_INCIDENTS: Final = Right(verb="list", kind=INCIDENT, role="sluice-viewer")
+NO_DATA: Final = "No data"
+_VERDICTS: Final = (Verdict.HARM.value, NO_DATA, Verdict.INCONCLUSIVE.value, Verdict.SAFE.value)
+"""The worst comes first."""
+_MALFORMED: Final = (KeyError, TypeError, ValueError, AttributeError)
+"""What reading an object raises after it was edited by hand."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Row:
+    """The state of one deployment."""
+
+    namespace: str
+    name: str
+    phase: str
+    """The phase that `sluice rollout list` shows."""
+    stable: str
+    is_serving: bool
+    """Whether the stable model responds to requests."""
+    candidate: str
+    """The model that is being rolled out, waits for clearance, or was rolled back."""
+    share: int | None
+    """The candidate's percentage of requests, as the router reports it. None if unknown."""
+    mirror: int
+    verdict: str
+    """The worst verdict of the enforced gates, or "" if they evaluate no model."""
+    owner: str
+    risk_class: str
+
+    def matches(self, query: str) -> bool:
+        """Return whether every word of a search occurs in the row, in any letter case."""
+        text = f"{self.namespace} {self.name} {self.stable} {self.candidate} {self.owner}"
+        return all(word in text.casefold() for word in query.casefold().split())
+
+
+@dataclass(kw_only=True)
+class Overview:
+    """The deployments of an installation, and what needs a person."""
+
+    rows: list[Row] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
+    """The most urgent comes first, and within a topic the newest."""
+    problems: list[str] = field(default_factory=list)
+    """What could not be read. If there are any, the rows and findings are incomplete."""
+    is_running: bool = True
+    """False if a local installation is stopped."""
+
+
+def read_overview(access: Access, namespace: str = "") -> Overview:
+    """Read one namespace, or all that the user can see."""
+    local = None if access.is_cluster else access.select(namespace or NAMESPACE)
+    overview = Overview(is_running=local is None or is_running(local.home))
+
+    def list_objects(kind: Kind) -> list[Object]:
+        if local is None:
+            return access.list_objects(kind, namespace)
+        return list(_read_files(local, kind, overview.problems))
+
+    for body in list_objects(MODEL_DEPLOYMENT):
+        _add_deployment(overview, body)
+    try:
+        for body in list_objects(INCIDENT):
+            _add_incident(overview, body)
+    except SluiceError as error:
+        overview.problems.append(f"Cannot read the incidents: {format_message(error)}")
+    for one in sorted({row.namespace for row in overview.rows}):
+        if denial := access.find_denial(LIST_INCIDENTS, one):
+            overview.problems.append(f"Cannot read the incidents. {denial}")
+    overview.rows.sort(key=lambda row: (row.namespace, row.name))
+    overview.findings.sort(key=lambda one: (one.topic, -one.since.timestamp() if one.since else 0))
+    return overview
+
+
+def _read_files(target: Target, kind: Kind, problems: list[str]) -> Iterator[Object]:
+    """Yield the local objects. Unlike a listing, report bad files, and do not block writers."""
+    objects = open_home(target.home).objects
+    for key in objects.keys(kind, NAMESPACE):
+        try:
+            if body := objects.get(kind, *key):
+                yield body
+        except (DamagedError, UnavailableError) as error:
+            problems.append(str(error))
+
+
+def _add_deployment(overview: Overview, body: Object) -> None:
+    try:
+        row = _build_row(body, is_running=overview.is_running)
+        findings = list(Inspection(body).list_findings(is_running=overview.is_running))
+    except _MALFORMED as error:
+        overview.problems.append(
+            f"The deployment {name_of(body)} in namespace {namespace_of(body)} has an invalid spec"
+            f" or status ({type(error).__name__}: {error}); apply it again"
+        )
+        return
+    overview.rows.append(row)
+    overview.findings.extend(findings)
+
+
+def _add_incident(overview: Overview, body: Object) -> None:
+    status = body.get("status")
+    if isinstance(status, dict) and status.get("state") == IncidentState.CLOSED:
+        return
+    try:
+        incident = parse_object(Incident, body)
+    except DamagedError as error:
+        overview.problems.append(str(error))
+    else:
+        overview.findings.append(describe_incident(incident, namespace_of(body)))
+
+
+def _build_row(body: Object, *, is_running: bool) -> Row:
+    status, stated = body.get("status") or {}, body["spec"].get("governance") or {}
+    governance, traffic = status.get("governance") or {}, status.get("traffic") or {}
+    phase = status["phase"] if status and is_up_to_date(body) else Phase.PENDING.value
+    waiting = (governance.get("waiting") or {}).get("revision")
+    candidate = name_revision(status.get("candidate") or waiting)
+    if not candidate and (phase == Phase.ROLLED_BACK or not status.get("stable")):
+        candidate = name_desired(body)
+    conditions = {one["type"]: one["status"] for one in status.get("conditions", ())}
+    is_judged = is_running and phase != Phase.PENDING
+    return Row(
+        namespace=namespace_of(body),
+        name=name_of(body),
+        phase=phase if is_running else STOPPED,
+        stable=name_revision(status.get("stable")),
+        is_serving=is_running and conditions.get("Ready") == "True",
+        candidate=candidate,
+        share=traffic.get("observedWeight") if is_running and status.get("candidate") else 0,
+        mirror=traffic.get("mirrorPercent", 0) if is_running else 0,
+        verdict=_find_worst_verdict(status) if is_judged and not waiting else "",
+        owner=str(stated.get("owner", "")),
+        risk_class=str(governance.get("riskClass") or stated.get("riskClass", "")),
+    )
+
+
+def _find_worst_verdict(status: Object) -> str:
+    """Return the worst verdict. The status keeps the gates of a finished attempt, so skip those."""
+    if status["phase"] == Phase.ROLLED_BACK:
+        last = status.get("history") or [{}]
+        return Verdict.HARM.value if last[-1].get("code") == "GateHarm" else ""
+    if not status.get("verdict"):
+        return ""
+    gates = (one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE)
+    return min(map(_get_verdict, gates), key=_VERDICTS.index, default="")
+
+
+def _get_verdict(gate: Object) -> str:
+    has_data = gate["samples"] and not gate.get("blindSince")
+    return str(gate["verdict"]) if has_data or gate["verdict"] == Verdict.HARM else NO_DATA
