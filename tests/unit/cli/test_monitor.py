@@ -95,7 +95,7 @@ def test_the_suspected_state_is_shown_everywhere_and_is_never_green(home, tmp_pa
     home.apply(wanted("v1", "brand-new"))
     assert show(home).splitlines()[1].startswith("churn Suspected")
     assert "Decay suspected 3 times" in show(home, "churn", "--report", "report.html")
-    assert 'class="state Suspected"' in (tmp_path / "report.html").read_text()
+    assert 'class="notice warn headline"' in (tmp_path / "report.html").read_text()
     assert json.loads(show(home, "churn", "-o", "json"))["state"] == "Suspected"
     assert "yellow" in render_state("Suspected").style
 
@@ -108,7 +108,8 @@ def test_segments_are_shown_everywhere_with_escaped_names(home, tmp_path):
     assert "town <b>[red] alarm 0.5 0.8 1,200" in text
     assert "town <b>[red] unproven - -" in text
     assert "segments not shown: 58" in text
-    assert '<td>&lt;b&gt;[red]</td><td class="alarm">' in (tmp_path / "report.html").read_text()
+    page = (tmp_path / "report.html").read_text()
+    assert '<td>&lt;b&gt;[red]</td><td><span class="badge bad">' in page
     assert json.loads(show(home, "churn", "-o", "json"))["status"]["segments"][0]["measured"] == 0.5
 
 
@@ -154,9 +155,9 @@ def test_the_report_is_self_contained_and_escapes_text(home, tmp_path):
     write_incident(home.objects, summary="<script>")
     assert r"<script>[/b]\x1b[2J" in show(home, "churn", "--report", "out/report.html")
     page = (tmp_path / "out/report.html").read_text()
-    assert page.count("<svg") == 3
-    assert not re.search(r'<script|<link|src=|href="[^#]', page)
-    for text in (r"$5 \x $9", "東京", "#1</text>", "churn-1 · Open"):
+    assert page.count("<figure") == 5
+    assert not re.search(r'<script|src=|href="(?!#|data:)', page)
+    for text in (r"$5 \x $9", "東京", "Incident 1</text>", "<h3>churn-1</h3>", "Open</span>"):
         assert text in page
 
 
@@ -166,7 +167,7 @@ def test_the_report_renders_with_no_findings_and_with_a_single_point(home, tmp_p
     figure = {"name": "mae", "measured": [measure(3, 0) | {"lower": None}]}
     write_monitor(home.objects, since=None, history=[{"at": hours_ago(0)}], performance=figure)
     show(home, "churn", "--report", "one.html")
-    assert (tmp_path / "one.html").read_text().count("<svg") == 3
+    assert (tmp_path / "one.html").read_text().count("<figure") == 5
 
 
 def test_a_replay_is_dated_by_its_event_time(home, tmp_path):
@@ -175,7 +176,7 @@ def test_a_replay_is_dated_by_its_event_time(home, tmp_path):
     write_monitor(home.objects, performance=figure, lastEventTime="2012-07-01T00:00:00Z")
     said = show(home, "churn", "--report", "report.html")
     assert all(day in said for day in ("2012-06-01", "2012-07-01"))
-    assert ">event time</text>" in (tmp_path / "report.html").read_text()
+    assert ">Event time (UTC)<" in (tmp_path / "report.html").read_text()
 
 
 def test_monitor_findings_are_shown_and_user_actions_reach_the_monitor(tmp_path):

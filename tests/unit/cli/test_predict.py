@@ -49,7 +49,7 @@ def test_drift_is_reported_in_text_html_and_json(run, tmp_path):
     assert find_numbers(line) == [500, 500, 0]
     assert_message(line)
     assert "InputDrift alarm" in run("predict model old.csv -o out.csv --report drift.html")
-    assert "<svg" in (tmp_path / "drift.html").read_text()
+    assert "input <code>age</code> has drifted" in (tmp_path / "drift.html").read_text()
     result = run("predict model old.csv -o out.csv --json --exit-code", status=2)
     assert [one["name"] for one in result["drift"]["inputs"] if one["alarm"]] == ["age"]
 

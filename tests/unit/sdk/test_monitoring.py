@@ -54,7 +54,7 @@ def test_findings_are_tables_with_numbers(client, home, tmp_path):
     assert "&lt;zip&gt;" in report._repr_html_()
     page = report.to_html(tmp_path / "new" / "report.html")
     assert page == (tmp_path / "new" / "report.html").read_text()
-    assert "<svg" in page
+    assert '<figure class="chart">' in page
     assert client.monitors() == [report] == [next(client.watch_monitor("churn"))]
 
 

@@ -1,5 +1,43 @@
-"""The features screen."""
+"""The feature views and streams of a namespace."""
 
-from fastapi import APIRouter
+from typing import Annotated, Final
+
+from fastapi import APIRouter, Query, Response
+
+from sluice_console.problems import Problem, try_backend
+from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
+PAGE_SIZE: Final = 50
+
+
+@router.get("/features")
+def show_features(
+    visit: CurrentVisit, namespace: str = "", page: Annotated[int, Query(ge=1)] = 1
+) -> Response:
+    """Show the freshness of each view, and the lag of each stream."""
+    from sluice.services.features import overview  # noqa: PLC0415 - slow to import
+
+    namespace = namespace or visit.access.namespaces[0]
+    target = visit.require(overview.LIST_DEPLOYMENTS, namespace)
+    inventory = try_backend("model registry", lambda: overview.find_used_views(target))
+    used = overview.Inventory() if isinstance(inventory, Problem) else inventory
+    copies = try_backend("online store", lambda: overview.read_copies(target, used))
+    views = overview.list_view_rows(used, None if isinstance(copies, Problem) else copies)
+    streams = overview.list_streams(visit.access, namespace)
+    pages = max(1, -(-max(len(views), len(streams)) // PAGE_SIZE))
+    page = min(page, pages)
+    return visit.render(
+        "console/features.html",
+        namespace=namespace,
+        target=target,
+        inventory=inventory,
+        gaps=used.gaps,
+        copies=copies,
+        views=views,
+        streams=streams,
+        first=(page - 1) * PAGE_SIZE,
+        last=page * PAGE_SIZE,
+        page=page,
+        pages=pages,
+    )

@@ -1,11 +1,13 @@
 """Lists the views with their freshness and users, and deletes the unused ones."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 
-from sluice_components.materialize.views import drop_repeats, list_project_views
+from sluice_components.materialize.views import OnlineView, drop_repeats, list_project_views
 from sluice_components.registry_address import sqlite_file
 from sluice_features.errors import FeatureError
+from sluice_features.online import ViewStatus
 from sluice_features.online.writer import drop_abandoned_fills, read_clock
 
 from sluice.services.features.arguments import parse_length
@@ -36,6 +38,13 @@ def list_features(scope: Scope) -> list[FeatureView]:
         warn(gap.message)
     for status in (stored[digest] for digest in needed if digest in stored):
         warn_if_expired(status, now)
+    return describe_views(found, needed, stored, now)
+
+
+def describe_views(
+    found: Inventory, needed: Mapping[str, OnlineView], stored: Mapping[str, ViewStatus], now: int
+) -> list[FeatureView]:
+    """Describe the views that are in use or stored. Both mappings are by digest."""
     views = {digest: describe_view(one.spec, one, now) for digest, one in stored.items()}
     for view in drop_repeats(found.views):
         digest = view.spec.digest

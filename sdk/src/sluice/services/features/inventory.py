@@ -109,11 +109,18 @@ def take_inventory(
     if file := scope.project or (PROJECT_FILE if PROJECT_FILE.exists() else None):
         with found.record_gap("project"):
             found.add(str(file), list_project_views(load_project(file), scope.base or file.parent))
-    with found.record_gap("deployments"):
-        for name, body in _list_deployments(scope.target).items():
-            with found.record_gap(f"deployment {name}"):
-                _add_deployment(found, reader, name, body)
+    add_deployments(found, scope.target, reader)
     return found
+
+
+def add_deployments(
+    found: Inventory, target: Target, reader: "ModelReader", *, only_accepted: bool = False
+) -> None:
+    """Record the views of every deployment. `only_accepted` omits models without a revision."""
+    with found.record_gap("deployments"):
+        for name, body in _list_deployments(target).items():
+            with found.record_gap(f"deployment {name}"):
+                _add_deployment(found, reader, name, body, only_accepted=only_accepted)
 
 
 def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
@@ -123,7 +130,12 @@ def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
 
 
 def _add_deployment(
-    found: Inventory, reader: "ModelReader", name: str, body: Object | DamagedError
+    found: Inventory,
+    reader: "ModelReader",
+    name: str,
+    body: Object | DamagedError,
+    *,
+    only_accepted: bool,
 ) -> None:
     if isinstance(body, DamagedError):
         raise body
@@ -136,7 +148,7 @@ def _add_deployment(
         if (one := getattr(status, role))
     }
     model = body["spec"]["model"]
-    if all(model["uri"] != one.uri for one in roles.values()):
+    if not only_accepted and all(model["uri"] != one.uri for one in roles.values()):
         roles["desired"] = ModelChoice(uri=model["uri"], digest=model.get("digest", ""))
     seen = set[str]()
     for role, choice in roles.items():

@@ -1,7 +1,9 @@
 """Reads and updates the incidents of a local installation or a cluster."""
 
 import os
+import re
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 from sluice_core.api.incident import (
@@ -15,10 +17,17 @@ from sluice_core.api.incident import (
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.user import find_user
 from sluice_kube.errors import ConflictError, ForbiddenError
-from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object, namespace_of
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import NAMESPACE
 
-from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
+from sluice.services.access import Access, Right
+from sluice.services.monitor.objects import (
+    StaleRequestError,
+    list_objects,
+    parse_object,
+    suggest_names,
+)
 from sluice.services.monitor.view import is_down
 from sluice.services.monitor.wording import (
     format_time,
@@ -28,19 +37,68 @@ from sluice.services.rollouts import open_cluster, open_rollouts
 from sluice.services.target import Target
 
 __all__ = [
+    "LIST_INCIDENTS",
+    "UPDATE_INCIDENTS",
+    "VIEW_INCIDENTS",
     "Incident",
     "append_action",
+    "format_seen",
     "get_incident",
     "incident_to_dict",
     "list_incidents",
+    "list_verbs",
     "read_incidents",
     "record_action",
+    "search_incidents",
     "suggest_commands",
 ]
 
+VIEW_INCIDENTS = Right(verb="get", kind=INCIDENT, role="sluice-viewer")
+LIST_INCIDENTS = Right(verb="list", kind=INCIDENT, role="sluice-viewer")
+UPDATE_INCIDENTS = Right(verb="update", kind=INCIDENT, role="sluice-releaser")
 ATTEMPTS = 10
 """The number of write attempts, because the monitor and other users update the same object."""
 _DOWN = "Sluice is not running, so incidents are not opened or updated; run `sluice up`"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class IncidentList:
+    """Incidents with their namespaces: open ones first, then newest first."""
+
+    rows: list[tuple[str, Incident]]
+    problems: list[str]
+    """The errors of the incidents that cannot be read."""
+    start_command: str
+    """The command that starts a local installation, if it is not running."""
+
+    @property
+    def open_count(self) -> int:
+        """The number of incidents that are not closed."""
+        return sum(_is_open(incident) for _, incident in self.rows)
+
+
+def search_incidents(access: Access, namespace: str, deployment: str, state: str) -> IncidentList:
+    """Return the incidents that a user can see. `state` is `open` or `closed`; "" matches all."""
+    rows, problems, command = [], list[str](), ""
+    if access.is_cluster:
+        for body in access.list_objects(INCIDENT, namespace):
+            try:
+                rows.append((namespace_of(body), parse_object(Incident, body)))
+            except DamagedError as error:
+                problems.append(str(error))
+    else:  # unlike a listing, this reports corrupt files
+        target = access.select(namespace or NAMESPACE)
+        incidents, problems = read_incidents(open_rollouts(target))
+        rows = [(NAMESPACE, one) for one in incidents]
+        command = target.format_command("up") if is_down(target) else ""
+    rows = [
+        (place, one)
+        for place, one in rows
+        if deployment in {"", one.spec.deployment}
+        and state in {"", "open" if _is_open(one) else "closed"}
+    ]
+    rows.sort(key=lambda row: _rank(row[1]), reverse=True)
+    return IncidentList(rows=rows, problems=problems, start_command=command)
 
 
 def list_incidents(
@@ -87,18 +145,23 @@ def read_incidents(place: Rollouts, deployment: str = "") -> tuple[list[Incident
                 incidents.append(parse_object(Incident, body))
         except DamagedError as error:
             problems.append(str(error))
-    incidents.sort(
-        key=lambda one: (_is_open(one), format_time(one.status.opened_at), one.spec.number)
-    )
-    return incidents[::-1], problems
+    return sorted(incidents, key=_rank)[::-1], problems
 
 
-def record_action(target: Target, name: str, verb: str, reason: str, option: str) -> Incident:
+def _rank(incident: Incident) -> tuple[bool, str, int]:
+    return _is_open(incident), format_time(incident.status.opened_at), incident.spec.number
+
+
+def record_action(  # noqa: PLR0913 - the parts of one request
+    target: Target, name: str, verb: str, reason: str, option: str, *, seen: str | None = None
+) -> Incident:
     """Record the user's action, and return the incident, in which it is the last action.
 
-    `option` is the name of the reason in error messages.
+    `option` is the name of the reason in error messages. With `seen` from `format_seen`, repeating
+    the request has no effect, even after the monitor has processed it.
 
     Raises:
+        StaleRequestError: The incident has changed since `seen`.
         SpecError: The reason is missing or too long, or the incident does not accept the action.
     """
     if verb == IncidentVerb.NOTE and not reason.strip():
@@ -115,13 +178,15 @@ def record_action(target: Target, name: str, verb: str, reason: str, option: str
     else:
         place, user = open_rollouts(target), find_user()
     action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
-    incident = append_action(place, name, action)
+    incident = append_action(place, name, action, seen)
     if is_down(target):
         warn("Sluice is not running; the action takes effect after `sluice up`")
     return incident
 
 
-def append_action(place: Rollouts, name: str, action: IncidentAction) -> Incident:
+def append_action(
+    place: Rollouts, name: str, action: IncidentAction, seen: str | None = None
+) -> Incident:
     """Append an action and return the incident. Repeating a pending action has no effect.
 
     Raises:
@@ -132,6 +197,8 @@ def append_action(place: Rollouts, name: str, action: IncidentAction) -> Inciden
         body = _find_incident(place, name)
         incident = parse_object(Incident, body)
         if action in _list_pending(incident)[-1:]:
+            return incident
+        if seen is not None and _is_repeated(incident, action, seen):
             return incident
         _check_action(incident, action.verb)
         spec = {**body["spec"], "actions": [*body["spec"].get("actions", ()), action.to_dict()]}
@@ -147,6 +214,49 @@ def append_action(place: Rollouts, name: str, action: IncidentAction) -> Inciden
             ) from error
     raise ConflictError(
         f"{name}: the action was not recorded because of concurrent updates; try again"
+    )
+
+
+def format_seen(incident: Incident) -> str:
+    """Return a text that identifies an incident, its number of actions, and its alarms."""
+    uid, status = (incident.metadata.model_extra or {}).get("uid", ""), incident.status
+    alarms = ",".join([status.severity, *status.signals, str(len(status.causes))])
+    return f"{uid}/{len(incident.spec.actions)}/{alarms}"
+
+
+def _is_repeated(incident: Incident, action: IncidentAction, seen: str) -> bool:
+    """Return whether the action was recorded after `seen`.
+
+    Raises:
+        StaleRequestError: It was not, and the user has not seen what it would apply to.
+    """
+    uid, _, alarms = format_seen(incident).split("/", 2)
+    seen_uid, count, seen_alarms = [*seen.split("/", 2), "", ""][:3]
+    if seen_uid == uid and re.fullmatch(r"[0-9]{1,4}", count):
+        if action in incident.spec.actions[int(count) :]:
+            return True
+        if seen_alarms == alarms or action.verb is IncidentVerb.NOTE:
+            return False
+    raise StaleRequestError(
+        "The incident has changed since you opened this page, so nothing was changed. Check its"
+        " timeline, and try again."
+    )
+
+
+def list_verbs(incident: Incident) -> list[str]:
+    """Return the actions that an incident accepts, without a second acknowledgement."""
+    verbs = []
+    for verb in IncidentVerb:
+        with suppress(SpecError):
+            _check_action(incident, verb)
+            if verb is not IncidentVerb.ACKNOWLEDGE or not _is_taken(incident):
+                verbs.append(verb.value)
+    return verbs
+
+
+def _is_taken(incident: Incident) -> bool:
+    return incident.status.state is IncidentState.ACKNOWLEDGED or any(
+        one.verb is IncidentVerb.ACKNOWLEDGE for one in _list_pending(incident)
     )
 
 
@@ -200,10 +310,7 @@ def suggest_commands(incident: Incident) -> list[tuple[str, ...]]:
     """Return the words of the commands that a user would run next."""
     if _is_ending(incident):
         return []
-    name = incident.metadata.name
-    is_taken = incident.status.state is IncidentState.ACKNOWLEDGED or any(
-        one.verb is IncidentVerb.ACKNOWLEDGE for one in _list_pending(incident)
-    )
+    name, is_taken = incident.metadata.name, _is_taken(incident)
     return [
         ("monitor", incident.spec.deployment, "--report", "report.html"),
         ("incidents", "close", name, "-m", "REASON") if is_taken else ("incidents", "ack", name),

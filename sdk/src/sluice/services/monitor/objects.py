@@ -15,6 +15,10 @@ Parsed = TypeVar("Parsed", bound=BaseModel)
 MAX_NAMES = 10
 
 
+class StaleRequestError(Exception):
+    """An object has changed since the user saw it, so the user's action was not recorded."""
+
+
 def parse_object(kind: type[Parsed], body: Object) -> Parsed:
     """Parse an object into a pydantic model.
 

@@ -4,6 +4,7 @@ import math
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from pydantic import ValidationError
@@ -13,9 +14,11 @@ from sluice_core.errors import SpecError
 from sluice_core.user import find_user
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, namespace_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
 
+from sluice.services.access import Right
+from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.view import is_down
 from sluice.services.notices import warn
 from sluice.services.rollouts import (
@@ -27,8 +30,10 @@ from sluice.services.rollouts import (
 from sluice.services.target import Target
 
 __all__ = [
+    "RETRAIN",
     "InvalidReasonError",
     "Run",
+    "RunList",
     "explain_stop",
     "follow_run",
     "format_cause",
@@ -36,11 +41,13 @@ __all__ = [
     "list_news",
     "parse_timeout",
     "read_run",
+    "read_run_list",
     "read_runs",
     "request_run",
     "warn_if_stalled",
 ]
 
+RETRAIN: Final = Right(verb="create", kind=TRAINING_RUN, role="sluice-releaser")
 _CREATE_ATTEMPTS: Final = 3
 
 
@@ -48,10 +55,25 @@ class InvalidReasonError(ValueError):
     """The reason for a run cannot be stored."""
 
 
-def request_run(target: Target, name: str, reason: str, *, force: bool) -> Run:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunList:
+    """The training runs of a deployment, oldest first, and whether a user can request one."""
+
+    runs: list[Run]
+    is_configured: bool
+    seen: str
+    """Identifies the deployment, its stable revision and its runs, for `request_run`."""
+
+
+def request_run(
+    target: Target, name: str, reason: str, *, force: bool, seen: str | None = None
+) -> Run:
     """Create a TrainingRun, which the monitor then starts.
 
+    With `seen` from a `RunList`, repeating the request returns the same run.
+
     Raises:
+        StaleRequestError: The deployment or its runs have changed since `seen`.
         SpecError: The deployment cannot be retrained.
         InvalidReasonError: The reason is invalid.
     """
@@ -74,8 +96,43 @@ def request_run(target: Target, name: str, reason: str, *, force: bool) -> Run:
         raise InvalidReasonError(error.errors()[0]["msg"]) from error
     for _ in range(_CREATE_ATTEMPTS - 1):
         with suppress(AlreadyExistsError):
-            return create_run(api, deployment, spec, list_runs(api, deployment))
-    return create_run(api, deployment, spec, list_runs(api, deployment))
+            return _create_once(api, deployment, spec, seen)
+    return _create_once(api, deployment, spec, seen)
+
+
+def _create_once(
+    api: KubernetesApi, deployment: Object, spec: TrainingRunSpec, seen: str | None
+) -> Run:
+    runs = list_runs(api, deployment)
+    if seen is None or seen == _format_seen(deployment, runs):
+        return create_run(api, deployment, spec, runs)
+    latest = max(runs, key=_read_number, default=None)
+    earlier = [run for run in runs if run is not latest]
+    if latest and latest.spec == spec and seen == _format_seen(deployment, earlier):
+        return latest
+    raise StaleRequestError(
+        "The stable model or its training runs have changed since you opened this page, so nothing"
+        " was changed. Check the current state, and try again."
+    )
+
+
+def _format_seen(deployment: Object, runs: Iterable[Run]) -> str:
+    stable = ((deployment.get("status") or {}).get("stable") or {}).get("name", "")
+    return f"{deployment['metadata']['uid']}/{stable}/{max(map(_read_number, runs), default=0)}"
+
+
+def _read_number(run: Run) -> int:
+    ending = run.name.removeprefix(f"{run.spec.deployment}-")
+    return int(ending) if ending.isdecimal() else 0
+
+
+def read_run_list(target: Target, name: str) -> RunList:
+    """Return the training runs of a deployment, with what a page needs to request another."""
+    rollouts = open_rollouts(target)
+    deployment = rollouts.find(name)
+    runs = list_runs(rollouts.cluster, deployment)
+    is_configured = bool(deployment["spec"].get("retraining"))
+    return RunList(runs=runs, is_configured=is_configured, seen=_format_seen(deployment, runs))
 
 
 def read_runs(target: Target, name: str) -> list[Run]:

@@ -16,6 +16,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
+from sluice.services.access import Right
 from sluice.services.cluster.presence import warn_if_not_installed
 from sluice.services.local import FULL_BYTES
 from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
@@ -25,6 +26,7 @@ from sluice.services.target import Target
 
 __all__ = [
     "OUTDATED",
+    "VIEW_MONITORS",
     "ColumnStatus",
     "MonitorStatus",
     "MonitorView",
@@ -34,6 +36,7 @@ __all__ = [
     "watch_views",
 ]
 
+VIEW_MONITORS = Right(verb="get", kind=MODEL_MONITOR, role="sluice-viewer")
 MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""
 REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0

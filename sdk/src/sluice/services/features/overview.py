@@ -1,0 +1,158 @@
+"""The feature views and streams of one namespace, without the values of any entity."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from threading import Lock
+from typing import Any, Final
+
+from sluice_components.materialize.views import OnlineView, drop_repeats
+from sluice_components.predict.job import ModelChoice
+from sluice_core.api.stream import TOPIC_FIELDS
+from sluice_features.online import ViewStatus
+from sluice_features.online.writer import read_clock
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
+
+from sluice.services.access import Access, Right
+from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.features.catalog import describe_views
+from sluice.services.features.expiry import warn_if_expired
+from sluice.services.features.inventory import (
+    Inventory,
+    ModelReader,
+    Scope,
+    add_deployments,
+    take_inventory,
+)
+from sluice.services.features.results import FeatureView
+from sluice.services.features.store_access import open_target_store
+from sluice.services.notices import Listener, listen
+from sluice.services.registry_access import open_registry
+from sluice.services.rollouts import build_current_view
+from sluice.services.target import Target
+
+__all__ = [
+    "LIST_DEPLOYMENTS",
+    "Inventory",
+    "find_used_views",
+    "list_streams",
+    "list_view_rows",
+    "read_copies",
+]
+
+LIST_DEPLOYMENTS: Final = Right(verb="list", kind=MODEL_DEPLOYMENT, role="sluice-viewer")
+MAX_CACHED_MODELS: Final = 2000
+_pinned_views: Final[dict[tuple[str, str], list[OnlineView]]] = {}
+"""The views by model URI and digest. A digest always identifies the same content."""
+_pinned_lock: Final = Lock()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Copies:
+    """The status of the stored views by digest, and the time at which it was read."""
+
+    stored: Mapping[str, ViewStatus]
+    now: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ViewRow:
+    """A feature view, and what is known to be wrong with its copy."""
+
+    view: FeatureView
+    warnings: list[str]
+
+    @property
+    def users(self) -> list[tuple[str, str]]:
+        """Each user of the view, with the name of its deployment, or "" for the project file."""
+        return [(one, one.rpartition(" (")[0]) for one in self.view.used_by]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StreamRow:
+    """A deployment with `spec.stream`. The fields are those of `sluice rollout get -o json`."""
+
+    name: str
+    topics: Mapping[str, str]
+    lagging: bool | None = None
+    message: str = "The consumers have not reported yet"
+    replicas: int = 0
+    workers: tuple[Mapping[str, Any], ...] = ()
+
+
+class _CachingReader(ModelReader):
+    def read(self, choice: ModelChoice) -> list[OnlineView]:  # type: ignore[explicit-override]
+        key = (choice.uri, choice.digest)
+        if (views := _pinned_views.get(key)) is not None:
+            return views
+        views = super().read(choice)
+        if choice.digest:
+            with _pinned_lock:
+                if len(_pinned_views) >= MAX_CACHED_MODELS:
+                    del _pinned_views[next(iter(_pinned_views))]
+                _pinned_views[key] = views
+        return views
+
+
+def find_used_views(target: Target) -> Inventory:
+    """Return the views of a namespace's deployments, and in local mode also of the project."""
+    scope = Scope(target=target)
+    with open_registry(target, scope.workspace, None if target.is_cluster else "") as registry:
+        reader = _CachingReader(scope, registry)
+        if not target.is_cluster:
+            return take_inventory(scope, registry, reader=reader)
+        # A spec can name another team's model, which the operator may have refused.
+        add_deployments(found := Inventory(), target, reader, only_accepted=True)
+        return found
+
+
+def read_copies(target: Target, used: Inventory) -> Copies:
+    """Read the online store. A cluster's is shared, so only the views in `used` are returned."""
+    if target.is_cluster and not used.views:
+        return Copies(stored={}, now=read_clock())
+    with open_target_store(target) as store:
+        stored = {
+            status.spec.digest: status
+            for status in store.list_views()
+            if status.spec.digest in used.users or not target.is_cluster
+        }
+        return Copies(stored=stored, now=read_clock())
+
+
+def list_view_rows(used: Inventory, copies: Copies | None) -> list[ViewRow]:
+    """Return the views, starting with those that are in use but stale or missing."""
+    stored, now = (copies.stored, copies.now) if copies else ({}, 0)
+    needed = {view.spec.digest: view for view in drop_repeats(used.views)}
+    rows = []
+    for view in describe_views(used, needed, stored, now):
+        warnings = list[str]()
+        if view.digest in stored and view.used_by:
+            with listen(Listener(warn=warnings.append)):
+                warn_if_expired(stored[view.digest], now)
+        # The reason why a record was skipped can quote its content.
+        position = view.last_skipped and view.last_skipped.partition(": ")[0]
+        rows.append(ViewRow(view=replace(view, last_skipped=position), warnings=warnings))
+    return sorted(
+        rows, key=lambda row: (not row.view.used_by, row.view.state == "ok" and not row.warnings)
+    )
+
+
+def list_streams(access: Access, namespace: str) -> list[StreamRow]:
+    """Return the deployments that have `spec.stream`: lagging ones first, then unknown ones."""
+    target = access.select(namespace)
+    bodies = access.list_objects(MODEL_DEPLOYMENT, namespace)
+    rows = (_describe_stream(target, body) for body in bodies if body["spec"].get("stream"))
+    return sorted(rows, key=lambda row: ((True, None, False).index(row.lagging), row.name))
+
+
+def _describe_stream(target: Target, body: Object) -> StreamRow:
+    stream = body["spec"]["stream"]
+    topics = {name: stream[name] for name in TOPIC_FIELDS if stream.get(name)}
+    row = StreamRow(name=name_of(body), topics=topics)
+    try:
+        found = build_current_view(target, body).get("stream")
+    except (*KNOWN_ERRORS, KeyError, TypeError) as error:
+        return replace(row, message=f"The status cannot be read: {format_message(error)}")
+    if found is None:
+        return row
+    fields = {name: found[name] for name in ("lagging", "message", "replicas")}
+    return replace(row, workers=tuple(found["workers"]), **fields)
