@@ -71,6 +71,14 @@ def test_topics_are_followed_with_the_settings_of_the_scheduled_fill():
     assert not selector <= job["metadata"]["labels"].items()
 
 
+def test_the_scheduled_fill_can_read_the_erasure_list():
+    objects = rendered(BUNDLED, NAMESPACE)
+    _, url, token = find_job(objects)["spec"]["containers"][0]["env"]
+    assert url == {"name": "SLUICE_LEDGER_URL", "value": f"http://sluice-ledger.{NAMESPACE}:8080"}
+    secret = token["valueFrom"]["secretKeyRef"]
+    assert secret["key"] in named(objects, "Secret", secret["name"])["data"]
+
+
 def test_pipelines_get_the_secret_of_the_store():
     settings = named(rendered(BUNDLED, NAMESPACE), "ConfigMap", "sluice-training")["data"]
     assert "feature_store_secret: sluice-valkey" in settings["cluster.yaml"]

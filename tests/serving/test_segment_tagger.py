@@ -13,14 +13,24 @@ from sluice_ledger.segments import request_segments
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import sqlite_url
 from sluice_package.package import ModelPackage
+from sluice_package.profile import profile_frame
+from sluice_package.seal import seal
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
+from sluice_serving.record_batch import BatchScorer, RecordBatch, build_document
 from sluice_serving.request_body import parse_body
 from sluice_serving.request_id import identify_request
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.settings import RuntimeSettings
-from support.models.packages import LOAN_CONTRACT, loan_package, loans, write_segments
+from support.models.packages import (
+    LOAN_CONTRACT,
+    loan_model,
+    loan_package,
+    loans,
+    write_model,
+    write_segments,
+)
 from support.serving.loan_requests import one_loan, request_of
 
 
@@ -153,3 +163,29 @@ def test_the_subjects_of_rows_can_be_erased_and_are_not_counted_as_users(package
         assert ledger.erase_subjects(["7", "ann"]).counts == {"requests": 2, "predictions": 5}
         (left,) = ledger.read_predictions("loans", 0).predictions
     assert (left.request_id, left.row) == ("column", 2)
+
+
+def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path, caplog):
+    project = {"subject": "plan", "schema": [{"name": "plan", "type": "integer"}]}
+    write_model(folder := tmp_path / "model", loan_model())
+    profile = profile_frame(loans(), LOAN_CONTRACT.profiled)
+    lineage = {"parameters": {"values": project}}
+    seal(folder, contract=LOAN_CONTRACT, profile=profile, lineage=lineage, metrics={}, card="#\n")
+    file, spool = tmp_path / "ledger.db", str(tmp_path / "spool")
+    settings = RuntimeSettings(
+        deployment="loans", revision="default", ledger=sqlite_url(file), spool=spool
+    )
+    bodies = [add_plan(request_of(loans(3), id="named"), [7, "007", 8])]
+    bodies += [request_of(loans(1), id=name) for name in ("lacking", "again")]
+    loan = {"amount": 5000.0, "age": 40, "region": "north", "member": True}
+    batch = RecordBatch(records=[loan | {"plan": 7}, loan], ids=["a", "b"], subjects=[None] * 2)
+
+    with closing(ModelService.from_package(folder, settings)) as service:
+        for body in bodies:
+            service.handle(InferenceRequest.model_validate(body), "loans")
+        streamed = build_document(service, batch, BatchScorer(service, batch, 60).score())
+
+    with SqliteLedger(file) as ledger:
+        assert ledger.erase_subjects(["7"]).counts == {"requests": 1, "predictions": 2}
+    assert streamed["recorded"]["subject"] == [sha256(b"7").hexdigest(), None]
+    assert caplog.text.count("lacks 'plan', the subject column") == 1

@@ -9,6 +9,7 @@ import typer
 from sluice.errors import InvalidInputError, SluiceError
 from sluice.services.erasure import procedure
 from sluice.services.erasure.receipt import Erasure, ErasureReceipt, ErasureStatus
+from sluice.services.erasure.subject_file import parse_subject_file
 from sluice.services.text import format_count
 
 from sluice_cli.options import Output
@@ -18,6 +19,7 @@ _MAX_SHOWN = 10
 _HEADLINES = {
     ErasureStatus.COMPLETE: "Erased {}",
     ErasureStatus.INCOMPLETE: "The erasure of {} is incomplete",
+    ErasureStatus.PARTIAL: "The erasure of {} is partial, because some places were left out",
     ErasureStatus.NOT_FOUND: "Found no data of {}; future records will be discarded",
     ErasureStatus.DRY_RUN: "Dry run for {}; nothing was erased",
 }
@@ -27,17 +29,11 @@ def read_subjects(arguments: Sequence[str], file: Path | None) -> list[str]:
     """Return the arguments, and then the lines of the file that are not blank."""
     if "-" in arguments:
         raise typer.BadParameter("to read subjects from standard input, use --file -")
-    content = b""
+    listed = []
     if file is not None:
         content = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
-    try:
-        lines = content.decode("utf-8-sig").splitlines()
-    except UnicodeDecodeError:
-        raise InvalidInputError(
-            f"{file} is not UTF-8 text; save it as UTF-8, with one subject per line",
-            code="InvalidSubject",
-        ) from None
-    return procedure.parse_subjects([*arguments, *filter(str.strip, lines)])
+        listed = parse_subject_file(content, file)
+    return procedure.parse_subjects([*arguments, *listed])
 
 
 def run(erasure: Erasure, output: Output, *, is_confirmed: bool) -> None:
@@ -83,14 +79,18 @@ def _confirm(erasure: Erasure) -> None:
 def _print_receipt(
     receipt: ErasureReceipt, subjects: Sequence[str], write: Callable[[str], None]
 ) -> None:
-    write(_HEADLINES[receipt.status].format(format_count(receipt.subjects, "subject")))
+    count = format_count(receipt.subjects, "subject")
+    unknown = list(dict.fromkeys(subjects[place] for place in receipt.unknown))
+    if unknown and receipt.status is ErasureStatus.COMPLETE:
+        count = f"{receipt.subjects - len(unknown):,} of {count}; found no data of the rest"
+    write(_HEADLINES[receipt.status].format(count))
     width = max(len(one.name) for one in receipt.stores)
     for store in receipt.stores:
         write(f"  {store.name:{width}}  {store.summary}")
         learned = (f"learned from them: {one}" for one in store.affected)
-        for line in filter(None, (store.problem, *store.notes, *learned)):
+        for line in filter(None, (store.problem, *store.gaps, *store.notes, *learned)):
             write(f"  {'':{width}}  {line}")
-    if unknown := [subjects[place] for place in receipt.unknown]:
+    if unknown:
         more = f" and {len(unknown) - _MAX_SHOWN:,} more" if len(unknown) > _MAX_SHOWN else ""
         print_progress(f"Unknown, check the spelling: {', '.join(unknown[:_MAX_SHOWN])}{more}")
     write("Not reached:")

@@ -108,6 +108,7 @@ class ModelEndpoint:
         self._declared: Mapping[str, str] = {}
         """The inputs of all revisions seen so far, so that a rollout invalidates no field."""
         self._inferred: Mapping[str, str] = {}
+        self._subject_columns = frozenset[str]()
         self._expires = 0.0
         self._metadata_path = f"/v2/models/{name}"
 
@@ -137,10 +138,12 @@ class ModelEndpoint:
                 revision=str(parameters.get("revision", "")),
                 looked_up=dict(json.loads(parameters.get("looked_up", "{}"))),
                 time_input=str(parameters.get("time_input", "")),
+                subject_column=str(parameters.get("subject_column", "")),
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise build_unexpected(request, _V2) from error
         optional = {found.time_input: "BYTES"} if found.time_input else {}
+        self._subject_columns |= {found.subject_column}
         self.declare({**found.looked_up, **optional, **inputs})
         return found
 
@@ -198,7 +201,7 @@ class ModelEndpoint:
     def _find_extra(self, names: Collection[str]) -> list[str]:
         if self._allow_extra or not self._declared:
             return []
-        return [name for name in names if name not in self._declared]
+        return [one for one in names if not (one in self._declared or one in self._subject_columns)]
 
     def _choose_datatype(self, name: str, values: list[Any]) -> str:
         if name in self._declared:

@@ -39,6 +39,8 @@ class ModelMetadata:
     """The datatype of each input that a feature view supplies. The model ignores sent values."""
     time_input: str = field(default="", repr=False)
     """The field that can specify the time for which features are looked up."""
+    subject_column: str = field(default="", repr=False)
+    """The field that identifies the person whom a record is about, for erasure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

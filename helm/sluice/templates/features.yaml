@@ -18,7 +18,9 @@ data: {{ empty $secret | ternary (dict "url" $url) (dict "secret" $secret "key" 
 {{- $labels := include "sluice.labels" $chart }}
 {{- $steps := .Values.training.settings }}
 {{- $registry := tpl .Values.operator.settings.mlflowUrl . | replace "{namespace}" .Release.Namespace }}
-{{- $pod := dict "chart" $chart "steps" $steps "registry" $registry "secret" $secret "key" $store.key "url" $url }}
+{{- $tokens := .Values.ledger.enabled | ternary (default (printf "%s-ledger" .Release.Name) .Values.ledger.tokens.existingSecret) "sluice-ledger" }}
+{{- $ledger := tpl .Values.operator.settings.ledger . | replace "{namespace}" .Release.Namespace }}
+{{- $pod := dict "ledger" $ledger "tokens" (default $tokens $steps.ledger_secret) "chart" $chart "steps" $steps "registry" $registry "secret" $secret "key" $store.key "url" $url }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -125,6 +127,12 @@ containers:
         {{- else }}
         value: {{ quote .url }}
         {{- end }}
+      {{- if hasPrefix "http" .ledger }}
+      {{- /* For the erasure list. */}}
+      - {name: SLUICE_LEDGER_URL, value: {{ quote .ledger }}}
+      - name: SLUICE_LEDGER_TOKEN
+        valueFrom: {secretKeyRef: {name: {{ quote .tokens }}, key: training-token, optional: true}}
+      {{- end }}
     terminationMessagePolicy: FallbackToLogsOnError
     resources: {{- toYaml $values.resources | nindent 6 }}
     securityContext: {{- include "sluice.containerSecurity" $chart | nindent 6 }}

@@ -38,6 +38,7 @@ LEDGER_STEPS: Final = {
     "fingerprint-reviews": "training-token",
     "add-reviews": "training-token",
     "register": "training-token",
+    "fill": "training-token",
 }
 """Steps that use the ledger, each with the key of its token in the ledger's Secret."""
 

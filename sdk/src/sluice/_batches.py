@@ -63,6 +63,7 @@ class Batches(Models):
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
             subject_column: The column with the person that each row is about, for `Client.erase`.
+                Defaults to the `subject` of the model's project.
             record: Whether to record a deployment's batch for its monitor. The output then has the
                 column `request_id`, for labels.
             base: The project folder, if the model joins other tables.
@@ -151,6 +152,7 @@ class Batches(Models):
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
             subject_column: The column with the person that each row is about, for `Client.erase`.
+                Defaults to the `subject` of the model's project.
             record: Whether to record a deployment's batch for its monitor.
             engine: `local` for one Pod, or the address of a Spark Connect server. Defaults to the
                 `engine` of the project file in the working directory.

@@ -42,7 +42,8 @@ class Erasures(ClientBase):
             subjects: One subject or several, as requests name them, such as a customer ID.
             dry_run: Whether to only count what would be erased.
             keys: The keys of feature views whose values are subjects. They are remembered.
-            skip_features: Whether to leave the online store unchanged.
+                The `subject` columns of trained projects are always included.
+            skip_features: Whether to leave the online store unchanged. The status is `Partial`.
             list_location: Where to keep the copy of the erasure list.
 
         Raises:

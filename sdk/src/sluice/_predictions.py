@@ -44,6 +44,7 @@ class Predictions(Outcomes):
             id_column: A column with a unique request ID for each row. Defaults to random IDs.
             user_column: A column with the end user, who stays on one revision during a rollout.
             subject_column: A column with the person that each row is about, for `Client.erase`.
+                Defaults to the `subject` of the model's project.
             missing: The strings that mean a missing value, like `source.missing` in the project.
                 Defaults to those of training, such as `NA`, with a warning in a text column.
             token: An API token or a JWT, if the deployment needs one. Defaults to `SLUICE_TOKEN`.

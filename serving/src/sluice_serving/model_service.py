@@ -13,6 +13,7 @@ from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.predictor import BasePredictor
+from sluice_package.subjects import find_subject_column
 
 from sluice_serving.errors import (
     FailedModelError,
@@ -44,7 +45,7 @@ from sluice_serving.request_id import (
 )
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.response import build_output, build_parameters, build_response
-from sluice_serving.row_subjects import find_row_subjects
+from sluice_serving.row_subjects import SubjectFinder
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.served_features import UNKNOWN_ENTITY, ServedFeatures
 from sluice_serving.settings import RuntimeSettings
@@ -83,6 +84,7 @@ class ModelService:
     metrics: RequestMetrics
     histogram: InputHistogram
     tagger: SegmentTagger
+    subjects: SubjectFinder
     recorder: PredictionRecorder | None
     traffic: TrafficRecorder | None = None
     lookup: FeatureLookup | None = None
@@ -125,6 +127,10 @@ class ModelService:
             metrics=RequestMetrics(settings.deployment, settings.revision),
             histogram=register_histogram(settings, InputHistogram(package.profile, contract)),
             tagger=tagger,
+            subjects=SubjectFinder(
+                find_subject_column(package),
+                [column.name for column in package.request_contract.input.columns],
+            ),
             recorder=recorder,
             traffic=traffic,
             lookup=lookup,
@@ -185,7 +191,7 @@ class ModelService:
         _check_deadline(identity)
         segments, subjects = None, None
         if not identity.fallback:
-            subjects = find_row_subjects(
+            subjects = self.subjects.find(
                 identity, request.inputs, len(next(iter(columns.values())))
             )
             self.histogram.add(columns, copy=False)

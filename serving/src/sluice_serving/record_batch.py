@@ -108,8 +108,10 @@ class BatchScorer:
         def predict(part: Sequence[int]) -> PredictedRows:
             columns, features = (inputs if part is rows else None) or self._read(part)
             answer = predict_columns(self._service.predictor, columns)
-            segments = self._service.tagger.tag(self._select(part), columns)
-            return PredictedRows(columns, answer, segments, features)
+            records = self._select(part)
+            segments = self._service.tagger.tag(records, columns)
+            subjects = self._service.subjects.find_default(records, len(part))
+            return PredictedRows(columns, answer, segments, features, subjects)
 
         for part in self._isolate(rows, predict) if rows else ():
             self._scored.parts.append(part)  # as they come, because they count as progress
@@ -205,6 +207,8 @@ def build_document(service: ModelService, batch: RecordBatch, scored: ScoredBatc
         texts = {value: canonical_text(value) for value in set(answer.predictions)}
         recorded[PREDICTION] += map(texts.__getitem__, answer.predictions)
         recorded[CONFIDENCE] += answer.confidences or [None] * len(part)
+        if service.subjects.default:
+            recorded["subject"] += predicted.subjects or [None] * len(part)
         for name, values in _list_outputs(service, batch, predicted).items():
             outputs[name] += values
         for key, names in (predicted.segments or {}).items():

@@ -186,12 +186,14 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         metadata = await super().metadata()
         revision, digest = self._revision_and_digest()
         lookup = self._service and self._service.lookup
+        subject = self._service and self._service.subjects.default
         metadata.parameters = build_parameters(
             revision=revision,
             digest=digest,
             refused=self.refused,
             engine=self._service.predictor.engine if self._service else "",
             engine_reason=self._service.predictor.engine_reason if self._service else "",
+            subject_column=subject.name if subject else "",
             **(describe_lookup(lookup.columns, lookup.views.time) if lookup else {}),
         )
         return metadata

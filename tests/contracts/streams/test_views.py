@@ -26,6 +26,9 @@ from sluice_features.online import open_store
 from sluice_features.online.keys import to_datetime
 from sluice_features.online.writer import read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
+from sluice_ledger.erasure import ErasureList
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_ledger.url import find_sqlite_file
 from sluice_monitor.retraining.fingerprints import take_fingerprints
 from sluice_monitor.skew import offline_topic
 from sluice_monitor.skew.classify import find_worst
@@ -170,6 +173,20 @@ def test_only_committed_records_count_and_an_open_transaction_is_lag(create):
         eventually(lambda: world.status.offsets == {0: 6})
         world.wait_until_fresh()
     assert world.count() == 2
+
+
+def test_followed_view_leaves_out_the_subjects_on_the_list_of_the_ledger(create):
+    world = create()
+    file = find_sqlite_file(world.store.address).with_name("ledger.db")
+    with SqliteLedger(file) as ledger:
+        ledger.erase_subjects(["1", "3"])
+        ledger.apply_erasures(ErasureList(entity_keys=frozenset({"customer"})))
+    world.send(pay(1), pay(2))
+    with world.follow():
+        world.wait_until_fresh()
+        world.send(pay(1), pay(3), pay(2))
+        eventually(lambda: world.count(2) == 2)
+    assert world.store.find_entities("customer", ["1", "2", "3"]) == {"2"}
 
 
 def test_job_reads_an_added_partition(create):

@@ -3,8 +3,11 @@
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pandas as pd
 import yaml
+from sluice_components.privacy.index import IndexHeader, SubjectIndex, digest_subjects
+from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key
 
 KEY = "a-key-with-at-least-thirty-two-characters"
 ERASED, KEPT = "person-0007", "person-0008"
@@ -77,3 +80,15 @@ def find_text(folder: Path, text: str) -> list[str]:
         if text in content.decode("latin-1") + table:
             found.append(str(file.relative_to(folder)))
     return found
+
+
+def build_index(*subjects: str, key: bytes = b"", is_integer: bool = False) -> SubjectIndex:
+    """Return the subject index of a dataset with these people."""
+    header = IndexHeader(
+        dataset="sha256:0",
+        sources=(),
+        columns=("person",),
+        is_integer=is_integer,
+        key_fingerprint=fingerprint_key(key),
+    )
+    return SubjectIndex(header, np.unique(digest_subjects(subjects, derive_index_key(key))))

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from types import SimpleNamespace
+from uuid import uuid4
 
 import httpx
 import joblib
@@ -22,12 +23,15 @@ from sluice.services.component import PORTS, Component
 from sluice.services.ledger_access import open_named_ledger
 from sluice.services.model_registry import tracking_uri
 from sluice.services.target import Target
+from sluice_components.materialize.stage import fill_package_plain
+from sluice_components.project.load import load_project
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry import DIGEST_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.registry_address import Addresses, find_addresses
 from sluice_core.api.load import load
 from sluice_core.user import find_login
+from sluice_features.online import open_store
 from sluice_kube.resources import (
     CONFIG_MAP,
     DEPLOYMENT,
@@ -38,6 +42,8 @@ from sluice_kube.resources import (
 )
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.folder import EventFolder
+from sluice_ledger.batch import digest_user
+from sluice_ledger.erasure_files import read_folder
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_pipelines.verification import Verification
 from support.cli.forwarded_installation import (
@@ -47,6 +53,8 @@ from support.cli.forwarded_installation import (
     serve_wsgi,
 )
 from support.cli.printed import assert_code, assert_error, assert_line, find_line, find_numbers
+from support.data.people import ERASED, KEPT, build_index
+from support.features.projects import write_package, write_project
 from support.kube.forwarding_api import EXPIRED, build_pod, forwarding_api
 from support.kubeflow.double import kubeflow_double
 from support.ledger.audit import build_event
@@ -192,6 +200,73 @@ def test_labels_and_events_reach_the_ledger_and_leave_nothing_behind(cluster, le
     (tmp_path / "labels.csv").write_text("request_id,label\na,1\n")
     corrected = succeed(cluster, "ledger label labels.csv --correct -n shop")
     assert "`sluice rollout retry -n shop`" in corrected.stdout
+
+
+def erase(cluster, words, **variables):
+    done = succeed(cluster, f"erase {words} -n shop -o json", **variables)
+    receipt = json.loads(done.stdout)
+    return receipt | {one["name"]: one for one in receipt.get("stores", ())}
+
+
+@pytest.mark.integration
+def test_erasure_deletes_kubeflow_runs_and_keeps_its_list_in_a_bucket(trained, ledger, registry):
+    def add_run(pipeline, task, content=b"rows", subjects=()):
+        """Kubeflow 2.17 stores each output as ROOT/PIPELINE/RUN_ID/TASK/UUID/OUTPUT."""
+        run = registry.store.root / "runs" / "v2" / "artifacts" / pipeline / str(uuid4())
+        outputs = {f"{task}/{uuid4()}/executor-logs-0": content}
+        if subjects:
+            outputs[f"index-subjects/{uuid4()}/subjects"] = build_index(*subjects).to_bytes()
+        for name, stored in outputs.items():
+            registry.store.put("runs", f"v2/artifacts/{pipeline}/{run.name}/{name}", stored)
+        return run
+
+    runs = [add_run("train-loans", "split", subjects=one) for one in ([ERASED, KEPT], [], [KEPT])]
+    runs += [add_run("predict-loans", "predict", one.encode()) for one in (ERASED, KEPT)]
+    runs.append(add_run("train-weather", "split"))
+    launcher = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kfp-launcher"}}
+    root = {"defaultPipelineRoot": "s3://runs/v2/artifacts"}
+    trained.api.add([launcher | {"data": root}], NAMESPACE)
+    ledger.append_predictions([answered("of-erased", "churn-9", subject=digest_user(ERASED))])
+    (backups := registry.store.root / "backups").mkdir()
+    keys = registry.store.environment.items()
+    copy = {name.replace("AWS", "SLUICE_BACKUP").replace("DEFAULT_", ""): one for name, one in keys}
+    copy["SLUICE_ERASURE_LIST"] = "s3://backups/sluice"
+
+    receipt = erase(trained, f"{ERASED} --yes", **copy)
+
+    kept = [any(one.is_file() and one.read_bytes() for one in run.rglob("*")) for run in runs]
+    assert kept == [False, False, True, False, True, True]
+    assert (receipt["status"], receipt["kubeflow"]["counts"]) == ("Partial", {"runs": 3})
+    assert "of train-weather have no subject index" in receipt["kubeflow"]["gaps"][0]
+    assert receipt["ledger"]["counts"]["predictions"] == 1
+    (file,) = (backups / "sluice" / "erasures").iterdir()
+    assert ERASED not in file.read_text()
+    assert erase(trained, f"{ERASED} --dry-run", **copy)["kubeflow"]["counts"] == {}
+
+    ledger.allow_subjects([ERASED])  # like a restore
+    assert erase(trained, "--reapply", **copy)["ledger"]["counts"] == {"subjects": 1}
+    assert erase(trained, f"{ERASED} --undo", **copy)["allowed"] == 1
+    assert ERASED not in ledger.read_erasures()
+    assert ERASED not in read_folder(file.parent)
+
+
+@pytest.mark.integration
+def test_fills_of_a_new_store_use_the_erasure_list_of_the_cluster(
+    trained, ledger, ledger_service, tmp_path, monkeypatch
+):
+    shop = write_project(tmp_path / "shop")
+    erase(trained, "1 --key customer --yes")
+
+    succeed(replace(trained, folder=shop), "features fill -n shop --store sqlite:///cli.db")
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", f"sqlite:///{shop}/step.db")
+    monkeypatch.setenv("SLUICE_LEDGER_URL", ledger_service.url)
+    monkeypatch.setenv("SLUICE_LEDGER_TOKEN", token_of("training"))
+    package = write_package(tmp_path / "package", load_project(shop / "sluice.yaml"))
+    fill_package_plain(str(package), str(shop))
+
+    for name in ("cli.db", "step.db"):
+        with open_store(f"sqlite:///{shop / name}") as store:
+            assert store.find_entities("customer", ["1", "2"]) == {"2"}
 
 
 @pytest.mark.integration

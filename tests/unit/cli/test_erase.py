@@ -9,10 +9,13 @@ import pytest
 import sluice as api
 from sluice.services.audit_log.verification import verify_installation
 from sluice.services.erasure.procedure import reapply_if_restored
+from sluice.services.erasure.receipt import Erasure
+from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.target import Target
 from sluice_components.erasures import load_erasures
 from sluice_ledger.audit import AuditQuery, list_entries
 from sluice_ledger.batch import digest_user
+from sluice_ledger.erasure import ErasureList
 from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
@@ -105,6 +108,69 @@ def test_subjects_come_from_a_file_or_standard_input(shop, monkeypatch):
     type_in(monkeypatch, f"{BOB}\n")
     erase(shop, "-f", "-", "--yes")
     assert list_users(shop) == ["2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("unicode.txt", f'"{ANN}"\r\n1\t\r\n'.encode("utf-16")),
+        ("people.csv", f'\ufeff"{ANN}";;\r\n;;\r\n1\xa0;;\r\n'.encode()),
+    ],
+)
+def test_a_file_from_a_spreadsheet_is_read(shop, name, content):
+    (shop / name).write_bytes(content)
+    assert erase(shop, "-f", name, "--yes")["unknown"] == []
+    assert list_users(shop) == [BOB, "2"]
+
+
+@pytest.mark.parametrize(
+    ("content", "expected"),
+    [
+        (b"1\r\n2;Bob\r\n", "line 2 of people.csv has several columns"),
+        (
+            b"1\r\n1.23457E+11\r\n",
+            "line 2 of people.csv is a number that a spreadsheet has rounded",
+        ),
+        (b"PK\x03\x04", "is a workbook"),
+        ("Zoë".encode("cp1252"), "is not UTF-8"),
+    ],
+)
+def test_a_file_that_would_be_misread_erases_nothing(shop, content, expected):
+    (shop / "people.csv").write_bytes(content)
+    assert expected in sluice(shop, "erase", "-f", "people.csv", "--yes").stderr
+    assert len(list_users(shop)) == 4
+
+
+def test_a_skipped_store_makes_the_receipt_partial(shop):
+    receipt = erase(shop, ANN, "--yes", "--skip-features")
+    with open_ledger(shop) as ledger:
+        (entry,) = list_entries(ledger, AuditQuery(kinds=("erasure",)))
+    assert (receipt["status"], entry.data["partial"]) == ("Partial", ["online store"])
+    assert "Erased 1 of 2 subjects" in sluice(shop, "erase", BOB, "stranger", "--yes").stdout
+
+
+def test_the_errors_in_a_receipt_quote_no_subject(shop):
+    (shop / f"{ANN}.db").mkdir()
+    receipt = erase(shop, ANN, "--yes", "--store", f"sqlite:///{ANN}.db", code=1)
+    assert "<subject>.db" in receipt["online store"]["problem"]
+    assert ANN not in json.dumps(receipt)
+
+    text = "127.0.0.1:61: key (1)=(Ann%40example.com), row 1."
+    named = Erasure(target=Target(), subjects=["1", ANN])
+    assert hide_subjects(text, named) == "127.0.0.1:61: key (<subject>)=(<subject>), row <subject>."
+    listed = Erasure(target=Target(), erasures=ErasureList.of([ANN]))
+    assert hide_subjects(f"no '{ANN}'.", listed) == "no '<subject>'."
+
+
+def test_an_interrupted_erasure_is_recorded_as_incomplete(shop, monkeypatch):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("sluice.services.erasure.stores.copy_list", interrupt)
+    assert "run it again" in sluice(shop, "erase", ANN, "--yes").stderr
+    with open_ledger(shop) as ledger:
+        (entry,) = list_entries(ledger, AuditQuery(kinds=("erasure",)))
+    assert (entry.data["status"], entry.data["removed"]["ledger"]["labels"]) == ("Incomplete", 1)
 
 
 def test_an_unknown_subject_is_told_from_one_that_was_already_erased(shop):

@@ -2,18 +2,14 @@
 
 import json
 import os
-from uuid import uuid4
 
-import numpy as np
 import pytest
 import sluice as api
 from sluice.services.erasure.receipt import Erasure
-from sluice.services.erasure.step_outputs import erase_artifacts, erase_workspace
+from sluice.services.erasure.step_outputs import erase_workspace
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.target import Target
-from sluice_components.privacy.index import IndexHeader, SubjectIndex, digest_subjects
 from sluice_components.privacy.plan import KEY_VARIABLE
-from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key
 from sluice_components.project.load import load_project
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -24,17 +20,10 @@ from sluice_pipelines.manifest import format_pipeline
 from sluice_pipelines.pod.steps import StepConfigs
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.cli.command_line import sluice
-from support.data.people import ERASED, KEPT, KEY, write_people
+from support.data.people import ERASED, KEPT, KEY, build_index, write_people
 from support.ledger.rows import answered
-from support.servers.object_store import object_store
 
 DAY = 86_400
-
-
-def build_index(*subjects, key=b"", is_integer=False):
-    facts = {"is_integer": is_integer, "key_fingerprint": fingerprint_key(key)}
-    header = IndexHeader(dataset="sha256:0", sources=(), columns=("person",), **facts)
-    return SubjectIndex(header, np.unique(digest_subjects(subjects, derive_index_key(key))))
 
 
 def write(file, content=b"rows", *, is_old=False):
@@ -47,29 +36,6 @@ def write(file, content=b"rows", *, is_old=False):
 
 def name_run(work, pipeline, number):
     return work / "outputs" / f"{pipeline}-2026-01-02-03-04-05-{number:06}"
-
-
-@pytest.mark.integration
-def test_kubeflow_runs_with_the_subject_are_deleted_from_the_object_store(tmp_path, monkeypatch):
-    with object_store(tmp_path) as store:
-        for name, value in {**store.environment, "AWS_EC2_METADATA_DISABLED": "true"}.items():
-            monkeypatch.setenv(name, value)
-
-        def add_run(pipeline, *subjects):
-            run = store.root / "runs" / "v2" / pipeline / str(uuid4())
-            if subjects:
-                index = build_index(*subjects).to_bytes()
-                write(run / "index-subjects" / str(uuid4()) / "subjects", index)
-            return write(run / "split" / str(uuid4()) / "train")
-
-        files = [add_run("train-loans", *one) for one in ([ERASED, KEPT], [], [KEPT])]
-        files.append(add_run("train-weather"))
-
-        removal = erase_artifacts(Erasure(target=Target(), subjects=[ERASED]), "s3://runs/v2")
-
-    assert [one.exists() for one in files] == [False, False, True, True]
-    assert (removal.counts, removal.found) == ({"runs": 2}, {0})
-    assert "train-weather have no subject index" in removal.notes[0]
 
 
 def test_a_keyed_index_needs_the_key_and_batch_reports_are_searched(tmp_path, monkeypatch):

@@ -266,6 +266,12 @@ def test_the_lookup_time_and_looked_up_features_are_optional_fields(model, gatew
     assert list(model.metadata().inputs) == list(RECORD)
 
 
+def test_the_subject_column_of_the_model_is_an_optional_field(model, gateway):
+    gateway.parameters = {"subject_column": "applicant"}
+    model.predict(RECORD | {"applicant": 7})
+    assert gateway.bodies[0]["inputs"][-1]["name"] == "applicant"
+
+
 def test_a_field_of_a_new_revision_is_accepted_and_so_is_one_that_it_dropped(model, gateway):
     model.predict(RECORD)
     gateway.inputs = [INPUTS[0], {"name": "member", "datatype": "BOOL"}]

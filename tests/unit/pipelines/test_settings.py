@@ -144,6 +144,7 @@ def test_views_are_filled_before_the_model_is_deployed() -> None:
         "exec-fill"
     ]
     assert "store" in [one["secretName"] for one in steps["exec-fill"]["secretAsEnv"]]
+    assert all(one in str(steps["exec-fill"]) for one in ("SLUICE_LEDGER_URL", "training-token"))
 
 
 def test_evaluation_gets_the_variables_of_views_for_the_champion() -> None:

@@ -12,8 +12,8 @@ from sluice_core.api.stream import Stream
 from sluice_ledger.batch import digest_user
 from sluice_operator.gateway import users as gateway
 from sluice_streams.deployment import STALE_SECONDS, DeploymentWatch
-from sluice_streams.scoring.batch import MAX_STRIKES, BatchScorer
-from sluice_streams.scoring.messages import LEDGER_HEADER, MAX_QUOTED_BYTES, Outgoing
+from sluice_streams.scoring.batch import MAX_STRIKES, BatchScorer, Results
+from sluice_streams.scoring.messages import LEDGER_HEADER, MAX_QUOTED_BYTES, Outgoing, list_entries
 from sluice_streams.scoring.metrics import EDGES_MS
 from sluice_streams.scoring.models import ModelUnavailableError, Reply
 from sluice_streams.scoring.recorder import read_predictions
@@ -309,6 +309,14 @@ def test_ledger_receives_the_subject_of_a_record_apart_from_its_user() -> None:
     found = [(one.subject, one.row_subject) for one in read_predictions(messages, rig.context)]
 
     assert found == [(digest_user("clerk"), digest_user("7")), (None, None)]
+
+
+def test_subject_from_the_model_server_applies_unless_the_record_names_one() -> None:
+    records = [Record(None, "a", b""), Record(None, "b", b"", row_subject="named")]
+    recorded = {"prediction": "01", "confidence": [None] * 2, "subject": ["default"] * 2}
+    entries = list_entries(Results(records, Reply(revision=STABLE, recorded=recorded)), "", 0)
+
+    assert [one[-1] for one in entries] == ["default", "named"]
 
 
 def test_slow_shadow_drops_batches_instead_of_delaying_results() -> None:

@@ -34,7 +34,7 @@ def erase(  # noqa: PLR0913 - each is an option of the command
             "--key",
             metavar="NAME",
             help="key of feature views whose values are subjects; may be repeated",
-            show_default="the keys of earlier erasures",
+            show_default="the subjects of projects, and the keys of earlier erasures",
         ),
     ] = None,
     skip_features: Annotated[

@@ -71,6 +71,7 @@ def predict(  # noqa: PLR0913 - each is an option of the command
             "--subject-column",
             metavar="NAME",
             help="source column with the person that each row is about, for `sluice erase`",
+            show_default="the subject of the model's project",
         ),
     ] = "",
     base: Annotated[

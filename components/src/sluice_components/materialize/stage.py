@@ -15,15 +15,17 @@ from sluice_features.online.fill import fill_store
 from sluice_features.online.keys import to_datetime
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
-from sluice_ledger.erasure import ErasureList
-from sluice_ledger.url import find_sqlite_file, sqlite_url
 from sluice_package.package import ModelPackage
 
-from sluice_components.erasures import LEDGER_URL, load_erasures
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.ingest.open_source import open_source, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.views.events import load_events
+from sluice_components.materialize.erased_keys import (
+    ErasedKeys,
+    ReadErasures,
+    read_default_erasures,
+)
 from sluice_components.materialize.views import OnlineView, drop_repeats, list_package_views
 from sluice_components.project.engine import DuckDbSettings
 from sluice_components.step_failure import report_permanent_failure
@@ -45,13 +47,14 @@ class FillResult:
     error: ComponentError | FeatureError | None = None
 
 
-def fill_view(
+def fill_view(  # noqa: PLR0913 - half are keywords
     store: OnlineStore,
     view: OnlineView,
     at: int | None = None,
     *,
     replace_source: bool = False,
     rebuild: bool = False,
+    read_erasures: ReadErasures = read_default_erasures,
 ) -> ViewStatus | None:
     """Replace a view's copy with the events that its source has now.
 
@@ -61,17 +64,20 @@ def fill_view(
         at: Use only the events that were known at this time, in microseconds since 1970.
         replace_source: Whether to accept a copy that was filled from another source.
         rebuild: Whether to read a whole topic, instead of the records that the copy lacks.
+        read_erasures: Returns the list of the subjects to leave out.
 
     Returns:
         The stored status, or None if the store has a more recent copy.
 
     Raises:
-        ComponentError: The source cannot be read, or has invalid cells.
+        ComponentError: The source or the erasure list cannot be read, or a cell is invalid.
         FeatureError: The store failed or refused the fill. The previous copy is unchanged.
     """
     if view.is_live and at is None:
-        with open_topic_job(store, replace(view, spark=None), replace_source) as job:
-            return _leave_out_erased(store, job.fill(rebuild=rebuild))
+        with open_topic_job(
+            store, replace(view, spark=None), replace_source, read_erasures=read_erasures
+        ) as job:
+            return job.fill(rebuild=rebuild)
     now, previous = read_clock(), store.status(view.spec)
     if at is not None and at > now:
         raise StoreError(
@@ -91,17 +97,21 @@ def fill_view(
     with closing(DuckDbSession(memory=limits.memory, spill=limits.spill)) as session:
         table, snapshot = _load(session, view)
         request = request.model_copy(update={"snapshot": snapshot})
-        status = fill_store(store, session, table, request, replace_source=replace_source)
-    return status and _leave_out_erased(store, status)
+        erased = ErasedKeys(store, request, read_erasures).select
+        return fill_store(
+            store, session, table, request, replace_source=replace_source, select_erased=erased
+        )
 
 
 @contextmanager
-def open_topic_job(
+def open_topic_job(  # noqa: PLR0913 - all but two have defaults
     store: OnlineStore,
     view: OnlineView,
     replace_source: bool = False,
     stop: threading.Event | None = None,
     warn: Callable[[str], None] = logger.warning,
+    *,
+    read_erasures: ReadErasures = read_default_erasures,
 ) -> Iterator["TopicJob"]:
     """Open the job of a view that `is_live`. Only this imports the Kafka client."""
     from sluice_components.materialize.spark_feed import SparkFeed  # noqa: PLC0415
@@ -114,22 +124,37 @@ def open_topic_job(
         closing(DuckDbSession()) as session,
     ):
         yield TopicJob(
-            store, view, feed, session, replace_source=replace_source, stop=stop, warn=warn
+            store,
+            view,
+            feed,
+            session,
+            replace_source=replace_source,
+            stop=stop,
+            warn=warn,
+            read_erasures=read_erasures,
         )
 
 
-def fill_views(
+def fill_views(  # noqa: PLR0913 - half are keywords
     store: OnlineStore,
     views: Iterable[OnlineView],
     at: int | None = None,
     *,
     replace_source: bool = False,
     rebuild: bool = False,
+    read_erasures: ReadErasures = read_default_erasures,
 ) -> Iterator[FillResult]:
     """Fill each distinct view. A view that fails does not keep the others from being filled."""
     for view in drop_repeats(views):
         try:
-            status = fill_view(store, view, at, replace_source=replace_source, rebuild=rebuild)
+            status = fill_view(
+                store,
+                view,
+                at,
+                replace_source=replace_source,
+                rebuild=rebuild,
+                read_erasures=read_erasures,
+            )
         except (ComponentError, FeatureError) as error:
             yield FillResult(view=view, error=error)
         else:
@@ -181,22 +206,6 @@ def fill_package_plain(folder: str, base: str) -> int:
         results = list(fill_views(store, views))
     require_success(results)
     return sum(one.status.keys for one in results if one.status)
-
-
-def _leave_out_erased(store: OnlineStore, status: ViewStatus) -> ViewStatus:
-    """Erase subjects from a new copy. It has any only if the store had lost its own erasures."""
-    file = find_sqlite_file(store.address)
-    url = sqlite_url(file.with_name("ledger.db")) if file else os.environ.get(LEDGER_URL)
-    try:
-        erasures = load_erasures(url=url) if url else ErasureList()
-    except ComponentError as error:
-        logger.warning("If the online store has lost data, it may have erased subjects: %s", error)
-        return status
-    for name in filter(status.find_key_type, erasures.entity_keys):
-        if found := store.select_entities(name, erasures.__contains__):
-            store.forget(name, *found)
-            status = store.status(status.spec) or status
-    return status
 
 
 def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:

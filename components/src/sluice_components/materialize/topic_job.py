@@ -19,6 +19,7 @@ from sluice_features.sql.session import SqlSession
 from sluice_topics.address import Topic
 from sluice_topics.cluster import Cluster, TopicState
 
+from sluice_components.materialize.erased_keys import ErasedKeys, ReadErasures
 from sluice_components.materialize.topic_feed import Feed, Offsets, explain_topic_errors
 from sluice_components.materialize.views import OnlineView
 
@@ -41,7 +42,9 @@ class TopicJob:
         FeatureError: In any method, if the store fails or refuses the fill.
     """
 
-    def __init__(  # noqa: PLR0913 - the last three are keywords
+    _erased: ErasedKeys
+
+    def __init__(  # noqa: PLR0913 - the last four are keywords
         self,
         store: OnlineStore,
         view: OnlineView,
@@ -51,9 +54,11 @@ class TopicJob:
         replace_source: bool = False,
         stop: threading.Event | None = None,
         warn: Callable[[str], None],
+        read_erasures: ReadErasures,
     ) -> None:
         self._store, self._view, self._feed, self._warn = store, view, feed, warn
-        self._session = session
+        self._session, self._read_erasures = session, read_erasures
+        self._is_swept = False
         self._replace_source, self._stop = replace_source, stop or threading.Event()
         with explain_topic_errors(view):
             self._topic = Topic.parse(view.source.path)
@@ -108,6 +113,10 @@ class TopicJob:
         request = self._view.build_request(self._store.status(self._view.spec), read_clock())
         if not self._replace_source:
             check_source(self._store.status(request.spec), request.source)
+        self._erased = ErasedKeys(self._store, request, self._read_erasures, self._warn)
+        if not self._is_swept:
+            self._erased.sweep()
+            self._is_swept = True
         copy = StreamCopy.open(self._store.backend, request)
         if copy and (gap := _find_gap(copy.status, state)):
             self._warn(f"view {request.spec.name}: {gap}, so the view is read again from the start")
@@ -149,8 +158,10 @@ class TopicJob:
             self._marks.popleft()
         # The first query loads libraries, which should not delay the first events.
         is_idle = is_followed and not len(rows)
+        events = [] if is_idle else select_events(self._session, self._view.spec, rows)
         batch = Batch(
-            events=() if is_idle else select_events(self._session, self._view.spec, rows),
+            events=events,
+            erased=self._erased.select([key for key, _ in events]),
             offsets=offsets,
             now=read_clock(),
             as_of=as_of,

@@ -28,6 +28,7 @@ from sluice_ledger.validation import MAX_CLASSES
 from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
 from sluice_package.segments import SegmentColumn, read_segments
+from sluice_package.subjects import SubjectColumn, find_subject_column, spell_subject
 from sluice_package.summary import Summary
 
 from sluice_components.environment import digest_json
@@ -53,7 +54,7 @@ class RowTagger:
     batch_id: str
     revision: str
     segments: tuple[SegmentColumn, ...]
-    subject_column: str = ""
+    subject: SubjectColumn | None = None
 
     def name_request(self, number: int) -> str:
         """Return the request ID of a row. Rows are numbered from 1."""
@@ -69,16 +70,17 @@ class RowTagger:
             return ids, None
         inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
         table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
-        if self.subject_column:
-            table = table.append_column(_SUBJECT, self._digest_subjects(piece, answers))
+        if self.subject:
+            table = table.append_column(_SUBJECT, _digest_subjects(self.subject, piece, answers))
         return ids, append_segments(table, self.segments, self.revision, answers.inputs, piece)
 
-    def _digest_subjects(self, piece: pa.Table, answers: Answers) -> pa.Array:
-        if self.subject_column not in piece.schema.names:  # only other files of the source have it
-            return pa.nulls(len(answers.inputs), pa.string())
-        cells = to_text(piece[self.subject_column]).take(answers.inputs.index.to_numpy())
-        texts = ((one or "").strip() for one in cells.to_pylist())
-        return pa.array([digest_user(one) if one else None for one in texts], pa.string())
+
+def _digest_subjects(subject: SubjectColumn, piece: pa.Table, answers: Answers) -> pa.Array:
+    if subject.name not in piece.schema.names:
+        return pa.nulls(len(answers.inputs), pa.string())
+    cells = to_text(piece[subject.name]).take(answers.inputs.index.to_numpy()).to_pylist()
+    texts = (spell_subject(one or "", is_integer=subject.is_integer) for one in cells)
+    return pa.array([digest_user(one) if one else None for one in texts], pa.string())
 
 
 class BatchRecorder:
@@ -92,7 +94,10 @@ class BatchRecorder:
         self._revision = name_batch_revision(choice.revision)
         self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
         segments = tuple(read_segments(model.package))
-        self.tagger = RowTagger(self._id, choice.revision, segments, job.subject)
+        subject = find_subject_column(model.package)
+        if job.subject and not (subject and subject.name == job.subject):
+            subject = SubjectColumn(job.subject)
+        self.tagger = RowTagger(self._id, choice.revision, segments, subject)
 
     def add(self, records: pa.Table) -> None:
         """Spool the rows that the tagger has built for a chunk."""

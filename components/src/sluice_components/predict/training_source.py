@@ -34,6 +34,7 @@ class TrainingSource(BaseModel):
     joins: tuple[Join, ...] = ()
     columns: tuple[Column, ...] = Field(default=(), alias="schema")
     target: Target | None = None
+    subject: str | None = None
     packaged_views: PackagedViews | None = None
     digest: str = ""
     """The digest of the package."""
@@ -61,10 +62,11 @@ class TrainingSource(BaseModel):
         return [name for name in dict.fromkeys([*keys, *inputs]) if name not in supplied]
 
     def list_optional(self) -> list[str]:
-        """Return the other columns that joins and views use if the source has them."""
+        """Return the other columns that are used if the source has them."""
         views = self.packaged_views
         keys = [key for join in self.joins for key in join.on]
-        return [*self.list_joined(), *keys, *([views.time.name] if views and views.time else [])]
+        time = views.time.name if views and views.time else None
+        return [*self.list_joined(), *keys, *filter(None, (time, self.subject))]
 
     def name_feature_column(self, feature: str) -> str:
         """Return a computed feature's name in a chunk, which a candidate's feature cannot have."""

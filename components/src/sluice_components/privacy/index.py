@@ -5,23 +5,14 @@ anyone who can read the file can test a subject that they have guessed.
 """
 
 import hashlib
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, Literal, Self
+from typing import Literal, Self
 
 import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel
-
-_INTEGER: Final = re.compile(r"(?:\+|(-))?0*(\d+?)(?:\.0*)?")
-
-
-def spell_subject(text: str, *, is_integer: bool) -> str:
-    """Return a subject as its column has it after conversion."""
-    text = text.strip()
-    number = _INTEGER.fullmatch(text) if is_integer else None
-    return f"{number[1] or ''}{number[2]}" if number else text
+from sluice_package.subjects import spell_subject
 
 
 def digest_subjects(subjects: Iterable[str], key: bytes) -> NDArray[np.uint64]:

@@ -11,13 +11,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_ledger.erasure import ErasureList
+from sluice_package.subjects import spell_subject
 
 from sluice_components.errors import SourceError
 from sluice_components.privacy.index import (
     IndexHeader,
     SubjectIndex,
     digest_subjects,
-    spell_subject,
 )
 from sluice_components.privacy.plan import PrivacyPlan, PrivacyReport
 from sluice_components.privacy.pseudonyms import (

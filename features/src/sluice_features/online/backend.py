@@ -60,6 +60,9 @@ class Backend(Protocol):
     def update(self, table: str, change: Change, expected: Mapping[str, bytes | None]) -> bool:
         """Change a table atomically if each table in `expected` has that status. Return if so."""
 
+    def purge(self) -> None:
+        """Rewrite the database's files, so that they no longer contain deleted fields."""
+
     def find_risks(self) -> list[str]:
         """Describe the settings of the database that can lose data."""
 

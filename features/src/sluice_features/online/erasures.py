@@ -45,6 +45,10 @@ class Erasures:
         values = [secrets.token_bytes(16)] + [b""] * len(self.marks)
         backend.put(TABLE, [STATUS, *self.marks], values)
 
+    def is_saved(self, backend: Backend) -> bool:
+        """Return whether the store has all of these erasures."""
+        return None not in backend.get([(TABLE, list(self.marks))])[0]
+
     def remove(self, backend: Backend) -> bool:
         """Remove these erasures from the store, and return whether it had any of them."""
         return backend.delete(TABLE, list(self.marks)) > 0

@@ -17,7 +17,7 @@ from sluice_features.online.keys import encode_keys
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus
 from sluice_features.online.store import OnlineStore
-from sluice_features.online.writer import write_view
+from sluice_features.online.writer import SelectErased, write_view
 from sluice_features.sql.buckets import split_events
 from sluice_features.sql.events import name_column
 from sluice_features.sql.online import build_counts, build_values
@@ -29,13 +29,14 @@ MAX_VALUE_BYTES = 32 * 2**20
 """The limit for one key, whose whole value is transferred by every read."""
 
 
-def fill_store(
+def fill_store(  # noqa: PLR0913 - the last two are keywords
     store: OnlineStore,
     session: SqlSession,
     table: str,
     request: ViewStatus,
     *,
     replace_source: bool = False,
+    select_erased: SelectErased = lambda _: (),
 ) -> ViewStatus | None:
     """Replace a view's copy with the events that are visible at `request.as_of`.
 
@@ -45,6 +46,7 @@ def fill_store(
         table: The name of the table of events, with the columns of the view's `types`.
         request: The view, the time and the description of the source. The fill adds the counts.
         replace_source: Whether to accept a copy that was filled from another source.
+        select_erased: Selects further keys to leave out.
 
     Returns:
         The stored status, or None if the store has a more recent copy.
@@ -66,6 +68,7 @@ def fill_store(
             request.model_copy(update=counts),
             _pack(spec, rows),
             replace_source=replace_source,
+            select_erased=select_erased,
         )
 
 

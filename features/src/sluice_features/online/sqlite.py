@@ -110,6 +110,15 @@ class SqliteBackend:
             _put_fields(connection, table, change.values, change.values.values())
         return True
 
+    def purge(self) -> None:
+        """Rewrite the file and empty its log. Moving a field between pages can leave a copy."""
+        self._select("VACUUM")
+        if any(is_busy for is_busy, *_ in self._select("PRAGMA wal_checkpoint(TRUNCATE)")):
+            raise StoreUnavailableError(
+                f"The online store {self.address} cannot empty its write-ahead log while another "
+                "process has an open transaction. Try again once that has finished."
+            )
+
     def find_risks(self) -> list[str]:
         """Return nothing, because SQLite never evicts rows."""
         return []

@@ -14,6 +14,7 @@ from sluice_features.online.keys import SEPARATOR, encode_keys, encode_part, par
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status
 from sluice_features.online.stream_fields import change_status, erase_keys, hold_back
+from sluice_features.online.writer import drop_abandoned_fills, read_clock
 
 _SINGLE_TIME: Final = (int, Integral)
 
@@ -141,6 +142,19 @@ class OnlineStore:
                 deleted[digest] = self._erase(VIEW_PREFIX + digest, status, erasure, texts)
                 self._count_erased(VIEW_PREFIX + digest)
         return deleted
+
+    def is_staged(self, name: str, *texts: str) -> bool:
+        """Return whether an unfinished fill has written any of the entities.
+
+        A running fill deletes them before it commits. Abandoned fills are deleted here.
+        """
+        drop_abandoned_fills(self.backend, read_clock())
+        erasure = Erasures.parse(name, *texts)
+        for table in self.backend.list_tables(FILL_PREFIX):
+            is_erased = (status := self._read_status(table)) and erasure.build_filter(status)
+            if is_erased and any(any(map(is_erased, one)) for one in self.backend.scan(table)):
+                return True
+        return False
 
     def allow(self, name: str, text: str) -> bool:
         """Let later fills store an erased entity again, and return whether it was erased."""

@@ -7,7 +7,7 @@ happens to its job and however many jobs there are.
 
 import heapq
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Self
@@ -64,6 +64,8 @@ class Batch:
     skipped: int = 0
     """The number of unreadable records."""
     last_skipped: str = ""
+    erased: Collection[bytes] = ()
+    """The keys to leave out, in addition to those that the store had recorded as erased."""
 
 
 def select_events(session: SqlSession, spec: ViewSpec, rows: pa.Table) -> list[KeyedEvent]:
@@ -132,6 +134,7 @@ class StreamCopy:
             StoreError: The store failed, or a limit was exceeded.
         """
         cutoff, change = max(batch.now, self.stream.cutoff), Change({}, [])
+        self._erased.update(batch.erased)
         visible = self._select_visible(batch.events, cutoff + self.status.spec.inclusive, change)
         counts = self._add_events(visible, cutoff, change) if visible else {}
         status, stream = self.status, self.stream
@@ -234,10 +237,9 @@ class StreamCopy:
         return visible
 
     def _drop_erased(self, events: list[KeyedEvent]) -> list[KeyedEvent]:
-        if self._is_erased is None:
-            return events
-        self._erased.update(filter(self._is_erased, {key for key, _ in events}))
-        return [one for one in events if one[0] not in self._erased]
+        if self._is_erased is not None:
+            self._erased.update(filter(self._is_erased, {key for key, _ in events}))
+        return [one for one in events if one[0] not in self._erased] if self._erased else events
 
     def _add_events(self, events: list[KeyedEvent], cutoff: int, change: Change) -> dict[str, Any]:
         """Add the new values to the change, and return the status fields that they affect."""

@@ -1,6 +1,8 @@
 """The online store in Valkey or Redis. Each table is one hash."""
 
 import os
+import time
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
@@ -16,6 +18,7 @@ from sluice_features.online.errors import StoreError, StoreUnavailableError
 PREFIX = b"sluice:1:"
 """Begins every key. The number is the version of the format."""
 SCAN_COUNT = b"5000"
+REWRITE_SECONDS = 300.0
 URL_OPTIONS = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 # RENAME alone would free the previous hash synchronously, and block all reads meanwhile
 _REPLACE = rb"""
@@ -105,6 +108,14 @@ class ValkeyBackend:
         arguments += chain(change.deleted, *change.values.items())
         return bool(self._run([b"EVAL", _UPDATE, b"%d" % len(keys), *keys, *arguments])[0])
 
+    def purge(self) -> None:
+        """Rewrite the append-only file and the snapshot, if the server keeps them, and wait."""
+        if self._wait_for_rewrites()[b"aof_enabled"] == b"1":
+            self._rewrite(b"BGREWRITEAOF", b"aof_last_bgrewrite_status")
+        ((_, schedule),) = self._run([b"CONFIG", b"GET", b"save"])
+        if schedule:
+            self._rewrite(b"BGSAVE", b"rdb_last_bgsave_status")
+
     def find_risks(self) -> list[str]:
         """Report an eviction policy that can delete views."""
         try:
@@ -123,6 +134,34 @@ class ValkeyBackend:
         """Close the connections."""
         while connection := self._take_idle():
             connection.disconnect()
+
+    def _rewrite(self, command: bytes, result: bytes) -> None:
+        try:
+            self._run([command])
+        except StoreError as error:
+            if "in progress" not in str(error) and "child process is active" not in str(error):
+                raise
+            self._wait_for_rewrites()  # the server has just started one of its own
+            self._run([command])
+        if self._wait_for_rewrites()[result] != b"ok":
+            raise StoreUnavailableError(
+                f"The online store {self.address} failed to run {command.decode()}, so its files "
+                "still have deleted keys. Check its disk and its log."
+            )
+
+    def _wait_for_rewrites(self) -> dict[bytes, bytes]:
+        """Return the state of the server's files, once it has stopped rewriting them."""
+        busy = (b"aof_rewrite_in_progress", b"aof_rewrite_scheduled", b"rdb_bgsave_in_progress")
+        deadline = time.monotonic() + REWRITE_SECONDS
+        while time.monotonic() < deadline:
+            (info,) = self._run([b"INFO", b"persistence"])
+            state = defaultdict(bytes, (line.partition(b":")[::2] for line in info.splitlines()))
+            if all(state[name] != b"1" for name in busy):
+                return state
+            time.sleep(0.05)
+        raise StoreUnavailableError(
+            f"The online store {self.address} is still rewriting its files. Try again later."
+        )
 
     def _scan(self, command: list[bytes], options: list[bytes]) -> Iterator[list[bytes]]:
         cursor = None

@@ -7,7 +7,7 @@ new one, each with its own status. Keys that left the source disappear with the 
 import contextlib
 import secrets
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import compress
 
 from sluice_features.online import erasures
@@ -18,6 +18,8 @@ from sluice_features.online.status import ViewStatus, unpack_status
 
 ABANDONED_AFTER = 10 * 60 * 1_000_000
 """The microseconds without a write after which a fill is assumed to have been killed."""
+SelectErased = Callable[[Sequence[bytes]], Collection[bytes]]
+"""Returns the fields to leave out, in addition to those that the store has recorded as erased."""
 
 
 def read_clock() -> int:
@@ -25,13 +27,14 @@ def read_clock() -> int:
     return time.time_ns() // 1000
 
 
-def write_view(
+def write_view(  # noqa: PLR0913 - half are keywords
     backend: Backend,
     status: ViewStatus,
     batches: Iterable[tuple[Sequence[bytes], Sequence[bytes]]],
     *,
     replace_source: bool = False,
     clock: Callable[[], int] = read_clock,
+    select_erased: SelectErased = lambda _: (),
 ) -> ViewStatus | None:
     """Store a view's fields and values, unless the store has a more recent copy.
 
@@ -48,7 +51,7 @@ def write_view(
     fill.keep_key_names(current)
     try:
         for fields, values in batches:
-            fill.write(fields, values)
+            fill.write(fields, values, select_erased(fields))
         return fill.commit()
     finally:
         with contextlib.suppress(StoreError):  # a later fill removes the table
@@ -113,9 +116,11 @@ class _Fill:
             self._status = self._status.add_aliases(unpack_status(stored).named_keys)
         return self._status.key_aliases != before
 
-    def write(self, fields: Sequence[bytes], values: Sequence[bytes]) -> None:
-        if is_erased := self._erasures.build_filter(self._status):
-            kept = [not is_erased(field) for field in fields]
+    def write(
+        self, fields: Sequence[bytes], values: Sequence[bytes], erased: Collection[bytes] = ()
+    ) -> None:
+        if (is_erased := self._erasures.build_filter(self._status)) or erased:
+            kept = [not (one in erased or (is_erased and is_erased(one))) for one in fields]
             fields, values = list(compress(fields, kept)), list(compress(values, kept))
             self._erased += len(kept) - len(fields)
         self._keys += len(fields)

@@ -263,13 +263,21 @@ def _replace_inputs(row: Row, typed: Sequence[dict[str, Any]]) -> Row:
 def _read_rows(
     question: Question, table: str, known: ModelMetadata, project: Project | None
 ) -> Iterator[Row]:
-    """Read the model's inputs, and the time for its feature lookup if the table has it."""
+    """Read the model's inputs, and its lookup time and subject if the table has them."""
     datatypes = {name: kind for name, kind in known.inputs.items() if name not in question.inputs}
     columns, time = describe_columns(datatypes, project), known.time_input
     folder, source = _locate_table(question, table, project)
     if time and time not in datatypes and time in column_names(folder, source):
         datatypes[time] = DATATYPES[ColumnType.TIMESTAMP]
         columns.append(Column(name=time, type=ColumnType.TIMESTAMP, nullable=True))
+    subject = known.subject_column
+    if (
+        subject
+        and subject not in {*known.inputs, *question.inputs}
+        and subject in column_names(folder, source)
+    ):
+        datatypes[subject] = DATATYPES[ColumnType.STRING]
+        columns.append(Column(name=subject, type=ColumnType.STRING, nullable=True, personal=True))
     if not columns:
         raise DataError(
             f"--input specifies every field, so {table} would not be used; omit one of them",

@@ -52,7 +52,8 @@ def list_entries(results: Results, owner: str, at: float) -> Iterator[tuple[Any,
     records, reply = results
     columns = zip(*reply.segments.values(), strict=True)
     segments = (dict(zip(reply.segments, row, strict=True)) for row in columns)
-    subjects = [one.row_subject for one in records]
+    defaults = reply.recorded.get("subject") or repeat(None)
+    subjects = [one.row_subject or other for one, other in zip(records, defaults, strict=False)]
     return zip(
         repeat(owner),
         [one.request_id for one in records],

@@ -41,7 +41,7 @@ class Reply:
     """The rows that have a result. The following lists have one value for each."""
     outputs: dict[str, list[Any]] = field(default_factory=dict)
     recorded: dict[str, list[Any]] = field(default_factory=dict)
-    """`prediction` and `confidence` for the ledger, unchanged by `spec.outputs`."""
+    """For the ledger: `prediction`, `confidence` and any `subject`, without `spec.outputs`."""
     segments: dict[str, list[str]] = field(default_factory=dict)
     problems: Sequence[tuple[int, str, str, str]] = ()
     """Row, outcome (`rejected` or `failed`), code and reason."""

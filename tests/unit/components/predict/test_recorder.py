@@ -80,6 +80,18 @@ def test_a_row_is_erased_by_its_subject_column_and_stays_erased_in_a_repeated_ba
         answer(tmp_path, TWO_LOANS, **options | {"subject": "custmer"})
 
 
+def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path):
+    url, column = sqlite_url(tmp_path / "ledger.db"), HEADER.partition(",")[0]
+    seal_project(tmp_path, subject=column, schema=[{"name": column, "type": "integer"}])
+    answer(tmp_path, TWO_LOANS, ledger=url, model=STABLE, keep=("age",))
+    with closing(open_ledger(url)) as ledger:
+        assert ledger.erase_subjects(["7"]).counts["predictions"] == 1  # the file has 007
+
+    (tmp_path / "in.csv").write_text(TWO_LOANS.replace(column, "other", 1))
+    (warning,) = run_batch(tmp_path, ledger=url, model=STABLE).warnings
+    assert "`sluice erase` cannot find these predictions" in warning
+
+
 def test_the_duration_of_a_batch_follows_the_row_rate_of_the_training_data(tmp_path):
     (tmp_path / "in.csv").write_text(TWO_LOANS)
     write_atomically(tmp_path / "model" / VARIATION, b'{"seconds": 6000}')  # for 200 rows

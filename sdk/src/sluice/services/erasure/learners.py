@@ -1,20 +1,23 @@
 """Lists the datasets and models that had a subject, and erases it from stored tables."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_components.privacy.catalog import list_indexes
-from sluice_components.privacy.index import IndexHeader, spell_subject
+from sluice_components.privacy.index import IndexHeader
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.screen import ErasedRows
 from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
+from sluice_package.subjects import spell_subject
 
-from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
+from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
@@ -37,14 +40,12 @@ class _Datasets:
 def find_learners(erasure: Erasure) -> Removal | None:
     """List what learned from the subjects, and erase them from the tables of `sluice.train`."""
     target = erasure.target
-    if not erasure.subjects or not (
-        target.is_cluster or (erasure.workspace / "mlflow.db").exists()
-    ):
+    if not _has_registry(erasure):
         return None
     search = SubjectSearch(erasure.subjects)
     try:
         with open_registry(target, erasure.workspace, None) as registry:
-            datasets = _search_datasets(registry, search)
+            datasets = _search_datasets(registry, search, erasure)
             inventory = take_model_inventory(target, erasure.workspace, registry.uri)
     except ClusterError as error:
         if error.code != "ComponentNotInstalled":
@@ -52,23 +53,44 @@ def find_learners(erasure: Erasure) -> Removal | None:
         return None
     models = [one for one in inventory.models.values() if one.dataset in datasets.affected]
     unknown = [one.uri for one in inventory.models.values() if one.dataset not in datasets.searched]
-    problems = (datasets.problem, search.describe_missing_key(), _describe_spelling(search))
+    problems = (datasets.problem, search.describe_missing_key(), describe_spelling(search.misspelt))
+    sources = (hide_subjects(one, erasure) for one in datasets.affected.values())
     rows, stored = _erase_tables(erasure, datasets.headers)
     return Removal(
         counts={"stored_rows": rows},
         found=search.found | stored,
         problem="; ".join(filter(None, problems)),
-        notes=(*inventory.gaps, *_describe_unknown(unknown, datasets, bool(models))),
-        affected=(*datasets.affected.values(), *(_describe_model(m, inventory) for m in models)),
+        notes=(
+            *(hide_subjects(one, erasure) for one in inventory.gaps),
+            *_describe_unknown(unknown, datasets, bool(models)),
+        ),
+        affected=(*sources, *(_describe_model(m, inventory) for m in models)),
     )
 
 
-def _search_datasets(registry: Registry, search: SubjectSearch) -> _Datasets:
+def list_subject_columns(erasure: Erasure) -> set[str]:
+    """Return the subject columns of each project's latest dataset."""
+    # `find_learners` reports the errors, which differ for each store
+    with suppress(Exception):
+        if _has_registry(erasure):
+            with open_registry(erasure.target, erasure.workspace, None) as registry:
+                client = registry.connect()
+                latest = {one.project: one for one in list_indexes(client)}.values()
+                return {name for one in latest for name in one.read(client).header.columns}
+    return set()
+
+
+def _has_registry(erasure: Erasure) -> bool:
+    return erasure.target.is_cluster or (erasure.workspace / "mlflow.db").exists()
+
+
+def _search_datasets(registry: Registry, search: SubjectSearch, erasure: Erasure) -> _Datasets:
     client, datasets = registry.connect(), _Datasets()
     try:
         indexes = list(list_indexes(client))
     except Exception as error:  # noqa: BLE001 - each store raises its own errors
-        return _Datasets(problem=f"cannot list the subject indexes: {hide_passwords(str(error))}")
+        cause = hide_subjects(hide_passwords(str(error)), erasure)
+        return _Datasets(problem=f"cannot list the subject indexes: {cause}")
     for stored in indexes:
         try:
             index = stored.read(client)
@@ -115,15 +137,6 @@ def _describe_unknown(uris: Sequence[str], datasets: _Datasets, has_models: bool
             f"unknown for {', '.join(uris[:_MAX_NAMED])}{more}, because there is no subject index"
             f"{reason}"
         )
-
-
-def _describe_spelling(search: SubjectSearch) -> str:
-    if not search.misspelt:
-        return ""
-    return (
-        f"subject {min(search.misspelt) + 1} is in a column of integers, where later training would"
-        " not recognize it; also name it without leading zeros, sign or decimals"
-    )
 
 
 def _erase_tables(erasure: Erasure, headers: Iterable[IndexHeader]) -> tuple[int, set[int]]:

@@ -16,6 +16,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 
 from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.ledger_access import open_named_ledger
 from sluice.services.text import format_count
 
@@ -60,6 +61,7 @@ def erase_spools(erasure: Erasure) -> Removal | None:
     if waiting and not erasure.dry_run:
         shipper = Shipper(spool, partial(SqliteLedger, erasure.target.home / "ledger.db"))
         problem = "" if shipper.drain(_DRAIN_SECONDS) else shipper.state.last_error
+        problem = hide_subjects(problem, erasure)
         notes = () if problem else (f"{format_count(waiting, 'file')} sent to the ledger first",)
     lines = sum(_erase_lines(one, erasure) for one in folder.glob(f"*{DAMAGED}"))
     return Removal(counts={"quarantined_lines": lines}, notes=notes, problem=problem)
@@ -82,7 +84,7 @@ def erase_ledger(erasure: Erasure) -> Removal | None:
 def _combine(reports: dict[int, ErasureReport]) -> Removal:
     notes = []
     if listed := sum(len(one.listed) for one in reports.values()):
-        notes.append(f"{format_count(listed, 'subject')} had already been erased")
+        notes.append(f"the erasure list already had {format_count(listed, 'subject')}")
     if unlinked := sum(one.unlinked for one in reports.values()):
         notes.append(
             f"{format_count(unlinked, 'subject')} also had predictions from an earlier version of"

@@ -1,6 +1,6 @@
 """Erases subjects, applies the erasure list again, and removes subjects from it."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import product
@@ -26,9 +26,9 @@ from sluice.services.erasure.receipt import (
     Removal,
     StoreReceipt,
 )
-from sluice.services.erasure.stores import ERASERS, Eraser, list_unreached
-from sluice.services.error_messages import KNOWN_ERRORS, format_error
-from sluice.services.notices import inform
+from sluice.services.erasure.redaction import describe_error
+from sluice.services.erasure.stores import Eraser, list_erasers, list_unreached
+from sluice.services.notices import inform, warn
 from sluice.services.target import Target
 from sluice.services.text import format_count
 
@@ -142,7 +142,7 @@ def _allow_features(erasure: Erasure, names: frozenset[str]) -> None:
         return
     with open_online_store(erasure) as store:
         if store is not None:
-            for name, subject in product(names & store.list_key_names(), erasure.subjects):
+            for name, subject in product(names, erasure.subjects):
                 store.allow(name, subject)
 
 
@@ -158,30 +158,43 @@ def _require_installation(erasure: Erasure) -> None:
 
 
 def _run(erasure: Erasure, action: str) -> ErasureReceipt:
-    removals = {name: _try(eraser, erasure) for name, eraser in ERASERS}
-    stores = tuple(_describe(name, removal) for name, removal in removals.items())
-    has_failed = any(one.problem for one in stores)
-    found = {place for one in removals.values() if one for place in one.found}
-    unknown = () if has_failed else [n for n in range(len(erasure.subjects)) if n not in found]
-    receipt = ErasureReceipt(
-        id=uuid4().hex,
-        time=datetime.now(UTC),
-        status=_choose_status(erasure, unknown, has_failed=has_failed),
-        subjects=len(erasure.erasures),
-        unknown=tuple(unknown),
-        stores=stores,
-        unreached=tuple(list_unreached(erasure)),
-    )
+    erasers, removals = list_erasers(erasure), dict[str, Removal | None]()
+    try:
+        for name, eraser in erasers:
+            removals[name] = _try(eraser, erasure)
+    except KeyboardInterrupt:
+        if not erasure.dry_run:
+            warn("the erasure was interrupted and is incomplete; run it again to finish")
+            rest = {name: Removal(problem="interrupted") for name, _ in erasers}
+            _record(erasure, action, _build_receipt(erasure, rest | removals))
+        raise
+    receipt = _build_receipt(erasure, removals)
     if not erasure.dry_run:
         _record(erasure, action, receipt)
     return receipt
 
 
+def _build_receipt(erasure: Erasure, removals: Mapping[str, Removal | None]) -> ErasureReceipt:
+    stores = tuple(_describe(name, removal) for name, removal in removals.items())
+    has_failed = any(one.problem for one in stores)
+    found = {place for one in removals.values() if one for place in one.found}
+    unknown = () if has_failed else [n for n in range(len(erasure.subjects)) if n not in found]
+    return ErasureReceipt(
+        id=uuid4().hex,
+        time=datetime.now(UTC),
+        status=_choose_status(erasure, stores, unknown),
+        subjects=len(erasure.erasures),
+        unknown=tuple(unknown),
+        stores=stores,
+        unreached=tuple(list_unreached(erasure)),
+    )
+
+
 def _try(eraser: Eraser, erasure: Erasure) -> Removal | None:
     try:
         return eraser(erasure)
-    except KNOWN_ERRORS as error:
-        return Removal(problem=format_error(error))
+    except Exception as error:  # noqa: BLE001 - one store must not stop the erasure of the others
+        return Removal(problem=describe_error(error, erasure))
 
 
 def _describe(name: str, removal: Removal | None) -> StoreReceipt:
@@ -191,16 +204,21 @@ def _describe(name: str, removal: Removal | None) -> StoreReceipt:
         name=name,
         counts={key: count for key, count in removal.counts.items() if count},
         problem=removal.problem,
+        gaps=removal.gaps,
         notes=removal.notes,
         affected=removal.affected,
     )
 
 
-def _choose_status(erasure: Erasure, unknown: Sequence[int], *, has_failed: bool) -> ErasureStatus:
+def _choose_status(
+    erasure: Erasure, stores: Sequence[StoreReceipt], unknown: Sequence[int]
+) -> ErasureStatus:
     if erasure.dry_run:
         return ErasureStatus.DRY_RUN
-    if has_failed:
+    if any(one.problem for one in stores):
         return ErasureStatus.INCOMPLETE
+    if any(one.gaps for one in stores):
+        return ErasureStatus.PARTIAL
     is_unknown = unknown and len(unknown) == len(erasure.subjects)
     return ErasureStatus.NOT_FOUND if is_unknown else ErasureStatus.COMPLETE
 
@@ -214,4 +232,6 @@ def _record(erasure: Erasure, action: str, receipt: ErasureReceipt) -> None:
         "removed": {one.name: dict(one.counts) for one in receipt.stores if one.counts},
         "incomplete": [one.name for one in receipt.stores if one.problem],
     }
+    if partial := [one.name for one in receipt.stores if one.gaps]:
+        data["partial"] = partial
     record_event(erasure.target, AuditKind.ERASURE, receipt.id, data=data)

@@ -38,6 +38,8 @@ class Removal:
     """The positions in `Erasure.subjects` of those that the store knew."""
     problem: str = ""
     """Why some data may remain, and how to remove it. This makes the receipt incomplete."""
+    gaps: tuple[str, ...] = ()
+    """What was left out, although nothing failed. This makes the receipt partial."""
     notes: tuple[str, ...] = ()
     affected: tuple[str, ...] = ()
     """The datasets and models that learned from the subjects."""
@@ -49,6 +51,8 @@ class ErasureStatus(StrEnum):
     COMPLETE = "Complete"
     INCOMPLETE = "Incomplete"
     """A store was unavailable or has data left. Run the same erasure again."""
+    PARTIAL = "Partial"
+    """Nothing failed, but a place that may have data was left out. `gaps` names it."""
     NOT_FOUND = "NotFound"
     """No store knew any of the subjects. Their future records are discarded all the same."""
     DRY_RUN = "DryRun"
@@ -63,6 +67,8 @@ class StoreReceipt:
     """Whether the installation has this store."""
     counts: Mapping[str, int] = field(default_factory=dict)
     problem: str = ""
+    gaps: tuple[str, ...] = ()
+    """What was left out, although nothing failed."""
     notes: tuple[str, ...] = ()
     affected: tuple[str, ...] = ()
 
@@ -71,6 +77,7 @@ class StoreReceipt:
         """The counts as text."""
         counts = ", ".join(f"{key.replace('_', ' ')}: {n:,}" for key, n in self.counts.items())
         nothing = "nothing to erase" if self.is_present else "not in use"
+        nothing = "left out, wholly or in part" if self.gaps else nothing
         return counts or ("incomplete" if self.problem else nothing)
 
 
@@ -97,3 +104,13 @@ class ErasureReceipt:
     def to_dict(self) -> dict[str, Any]:
         """Return the receipt as JSON values."""
         return asdict(self) | {"time": self.time.isoformat()}
+
+
+def describe_spelling(places: Collection[int]) -> str:
+    """Return the problem with subjects such as `007` that were found in a column of integers."""
+    if not places:
+        return ""
+    return (
+        f"subject {min(places) + 1} is in a column of integers, so its predictions and later"
+        " training use another spelling; also name it without leading zeros, sign or decimals"
+    )

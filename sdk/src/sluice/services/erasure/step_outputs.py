@@ -63,7 +63,7 @@ def erase_workspace(erasure: Erasure) -> Removal | None:
         ProjectError: A run is in progress.
     """
     place = Workspace(root=erasure.workspace.absolute())
-    if not (erasure.subjects and place.root.is_dir()):
+    if not place.root.is_dir():
         return None
     if not (erasure.dry_run or erasure.target.is_cluster):
         record_home(place.root, erasure.target.home)
@@ -81,13 +81,13 @@ def erase_workspace(erasure: Erasure) -> Removal | None:
         counts={"runs": len(doomed), "reports": len(outdated)},
         found=search.found,
         problem=search.describe_missing_key(),
-        notes=_describe_unindexed(unindexed, "delete them with `sluice gc --older-than 0s`"),
+        gaps=_describe_unindexed(unindexed, "delete them with `sluice gc --older-than 0s`"),
     )
 
 
 def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
-    if not (erasure.subjects and erasure.target.is_cluster):
+    if not erasure.target.is_cluster:
         return None
     from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
@@ -97,30 +97,38 @@ def erase_kubeflow(erasure: Erasure) -> Removal | None:
             return erase_artifacts(erasure, root.partition("?")[0].replace("minio://", "s3://"))
         if not installation.has_kubeflow:
             return None
-    note = f"not searched, because the ConfigMap {LAUNCHER} has no defaultPipelineRoot"
-    return Removal(notes=(note,))
+    gap = f"not searched, because the ConfigMap {LAUNCHER} has no defaultPipelineRoot"
+    return Removal(gaps=(gap,))
 
 
 def erase_artifacts(erasure: Erasure, root: str) -> Removal:
-    """Delete the runs under a pipeline root, whose paths are `PIPELINE/RUN_ID/TASK/...`.
+    """Delete the runs under a pipeline root, whose paths are `PIPELINE/RUN_ID/TASK/UUID/OUTPUT`.
+
+    A cached task writes nothing, which is why `index-subjects` copies the index into each run.
 
     Raises:
         OSError: The object store is unavailable, or refuses a deletion.
     """
     search, runs = SubjectSearch(erasure.subjects), _list_folders(root, _KUBEFLOW_RUN)
-    doomed = _select(runs, search)
+    batches = [one for one in runs if one.pipeline.startswith("predict-")]
+    runs = [one for one in runs if not one.pipeline.startswith("predict-")]
+    doomed = _select(runs, search) + [one for one in batches if _may_quote(one, erasure.subjects)]
     for run in () if erasure.dry_run else doomed:
         run.delete()
-    notes = _describe_unindexed(_list_unindexed(runs), f"delete them under {root}")
+    gaps = _describe_unindexed(_list_unindexed(runs), f"delete them under {root}")
     reviewed = {one.pipeline for one in runs if one not in doomed and one.has_task("add-reviews")}
     if reviewed:
-        notes += (
+        gaps += (
             f"the reviewed rows in the runs of {', '.join(sorted(reviewed))} were not searched",
         )
-    if doomed:
-        notes += ("a bucket with versioning keeps the deleted objects until their versions expire",)
-    problem = search.describe_missing_key()
-    return Removal(counts={"runs": len(doomed)}, found=search.found, problem=problem, notes=notes)
+    note = "a bucket with versioning keeps the deleted objects until their versions expire"
+    return Removal(
+        counts={"runs": len(doomed)},
+        found=search.found,
+        problem=search.describe_missing_key(),
+        gaps=gaps,
+        notes=(note,) if doomed else (),
+    )
 
 
 def _list_folders(address: str, pattern: re.Pattern[str]) -> list[_Folder]:
@@ -130,7 +138,9 @@ def _list_folders(address: str, pattern: re.Pattern[str]) -> list[_Folder]:
     for one in store.system.get_file_info(
         fs.FileSelector(root, recursive=True, allow_not_found=True)
     ):
-        if one.is_file and (match := pattern.match(one.path.removeprefix(f"{root}/"))):
+        # A deletion leaves an empty marker for the folder, which some stores list as a file.
+        has_data = one.is_file and (one.size or not store.root)
+        if has_data and (match := pattern.match(one.path.removeprefix(f"{root}/"))):
             files[f"{root}/{match[0]}", match["pipeline"]].append(one.path)
     return [
         _Folder(store=store, path=path, pipeline=pipeline, files=own)
@@ -159,7 +169,7 @@ def _has_subject(folder: _Folder, search: SubjectSearch) -> bool:
 
 
 def _may_quote(run: _Folder, subjects: Sequence[str]) -> bool:
-    """Return whether a local run has reviewed rows, or a batch report that names a subject."""
+    """Return whether a local run has reviewed rows, or the report of a batch names a subject."""
     if not run.pipeline.startswith("predict-"):
         return run.has_task("fingerprint-reviews")
     contents = map(run.read, run.files)

@@ -16,6 +16,7 @@ from sluice.services.target import Target
 
 Eraser = Callable[[Erasure], Removal | None]
 """Erases idempotently, and returns None if the installation has no such store."""
+_TOPICS: Final = ("input", "output", "rejected", "labels", "events", "log")
 
 
 def _erase_workspace(erasure: Erasure) -> Removal | None:
@@ -36,17 +37,20 @@ def _find_learners(erasure: Erasure) -> Removal | None:
     return find_learners(erasure)
 
 
-ERASERS: Final[tuple[tuple[str, Eraser], ...]] = (
-    ("spool", erase_spools),
-    ("ledger", erase_ledger),
-    ("online store", erase_online_store),
-    ("erasure list", copy_list),
-    ("step outputs", _erase_workspace),
-    ("kubeflow", _erase_kubeflow),
-    ("training data", _find_learners),
-)
-"""In the order of the erasure. One that fails does not stop the others."""
-_TOPICS: Final = ("input", "output", "rejected", "labels", "events", "log")
+def list_erasers(erasure: Erasure) -> list[tuple[str, Eraser]]:
+    """Return the stores in the order of the erasure. Training data is searched only by name."""
+    by_digest: list[tuple[str, Eraser]] = [
+        ("spool", erase_spools),
+        ("ledger", erase_ledger),
+        ("online store", erase_online_store),
+        ("erasure list", copy_list),
+    ]
+    by_name: list[tuple[str, Eraser]] = [
+        ("step outputs", _erase_workspace),
+        ("kubeflow", _erase_kubeflow),
+        ("training data", _find_learners),
+    ]
+    return by_digest + by_name if erasure.subjects else by_digest
 
 
 def list_unreached(erasure: Erasure) -> Iterator[str]:
@@ -57,10 +61,11 @@ def list_unreached(erasure: Erasure) -> Iterator[str]:
     if erasure.target.is_cluster:
         yield "PostgreSQL's deleted rows until it vacuums them, and its WAL archives"
         yield "the spools of model servers, until the ledger receives and discards their records"
+        yield "archived logs of Kubeflow's steps, and runs that set a pipeline root of their own"
     if not erasure.subjects:
         yield "step outputs that were restored too, until you erase their subjects by name"
     yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
-    yield "requests that named neither a user nor a subject"
+    yield "predictions whose request had no user, no subject and no value in a subject column"
 
 
 def _list_topics(target: Target) -> list[str]:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Final
 
 from sluice_components.materialize.stage import FillResult, fill_views, require_success
@@ -16,6 +17,7 @@ from sluice_operator.laptop.home import Home
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.features.arguments import parse_length, parse_moment
+from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.inventory import (
     Inventory,
     Scope,
@@ -62,7 +64,8 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
         if views := select_views(found, request.names):
             prepare_store(scope, store)
         options = {"replace_source": request.replace_source, "rebuild": request.rebuild}
-        for result in fill_views(store, views, at, **options):
+        erasures = partial(read_target_erasures, scope.target)
+        for result in fill_views(store, views, at, read_erasures=erasures, **options):
             results.append(result if at is None else _require_replay(result))
             if result.status:
                 warn_about_fill(result)

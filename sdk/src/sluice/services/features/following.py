@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from typing import Final
 
 from sluice_components.materialize.stage import FillResult, open_topic_job
@@ -16,6 +17,7 @@ from sluice_features.online.writer import read_clock
 
 from sluice.errors import InvalidInputError
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.filling import (
     FillRequest,
     describe_skipped,
@@ -146,9 +148,12 @@ class _Followers:
 
     def _run(self, view: OnlineView, stop: threading.Event, replace_source: bool) -> None:
         problem, repeat_at = "", 0.0
+        erasures = partial(read_target_erasures, self._scope.target)
         while not stop.is_set():
             try:
-                with open_topic_job(self._store, view, replace_source, stop, self._news.put) as job:
+                with open_topic_job(
+                    self._store, view, replace_source, stop, self._news.put, read_erasures=erasures
+                ) as job:
                     self._watch(view, job.follow())
             except InterruptedError:
                 return

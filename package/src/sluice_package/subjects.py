@@ -1,0 +1,33 @@
+"""The column that identifies the person whom a row is about."""
+
+import re
+from typing import Any, Final, NamedTuple
+
+from sluice_package.package import ModelPackage
+from sluice_package.schema import ColumnType
+
+_INTEGER: Final = re.compile(r"(?:\+|(-))?0*(\d+?)(?:\.0*)?")
+
+
+class SubjectColumn(NamedTuple):
+    """The `subject` of a project."""
+
+    name: str
+    is_integer: bool = False
+
+
+def find_subject_column(package: ModelPackage) -> SubjectColumn | None:
+    """Return the `subject` of the project that trained a model, if it has one."""
+    recorded = package.lineage.get("parameters")
+    project: dict[str, Any] = recorded.get("values", {}) if isinstance(recorded, dict) else {}
+    if not (name := project.get("subject")):
+        return None
+    types = {one["name"]: one["type"] for one in project.get("schema", ())}
+    return SubjectColumn(name, types.get(name) == ColumnType.INTEGER)
+
+
+def spell_subject(text: str, *, is_integer: bool) -> str:
+    """Return a subject as its column has it after conversion."""
+    text = text.strip()
+    number = _INTEGER.fullmatch(text) if is_integer else None
+    return f"{number[1] or ''}{number[2]}" if number else text
