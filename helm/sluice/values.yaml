@@ -356,6 +356,8 @@ backup:
 front:
   # DNS name of each service. A service without one is not exposed.
   hosts:
+    # Host for the web console, which this installs. Requires login.
+    console: ''
     # Host for the MLflow UI and API. Requires login.
     mlflow: ''
     # Host for the Kubeflow Pipelines UI and API. Requires login.
@@ -386,7 +388,7 @@ front:
     issuerKind: ClusterIssuer
     # Secret of type `kubernetes.io/tls` that you renew yourself.
     existingSecret: ''
-  # The OIDC provider, and the users who can access MLflow and Kubeflow.
+  # The OIDC provider, and the users who can access the console, MLflow and Kubeflow.
   login:
     # The `issuer` in the provider's `/.well-known/openid-configuration`.
     issuer: ''
@@ -457,6 +459,81 @@ front:
       cpu: '2'
       # Memory, in bytes.
       memory: 512Mi
+  # Pod scheduling, metadata and user ID.
+  pod:
+    # User and group ID of the processes, and group ID of the volumes.
+    runAsUser: 65532
+    # Additional Pod annotations.
+    annotations: {}
+    # Additional Pod labels.
+    labels: {}
+    # Node selector of the Pods.
+    nodeSelector: {}
+    # Tolerations of the Pods.
+    tolerations: []
+    # Affinity of the Pods. Replaces the chart's default affinity, if it has one.
+    affinity: {}
+    # Topology spread constraints of the Pods.
+    topologySpreadConstraints: []
+    # PriorityClass of the Pods.
+    priorityClassName: ''
+# The web console. It is installed if `front.hosts.console` is set.
+console:
+  # Namespaces to show, to users with rights there. Defaults to those that the operator watches. If
+  # it watches all, the console's ServiceAccount can list the names of namespaces.
+  namespaces: []
+  # The console's ledger token.
+  ledgerToken:
+    # Secret with the token. Defaults to the operator's.
+    existingSecret: ''
+    # Key of the token in the Secret. It requires the scopes `audit`, `review` and `label`.
+    key: console-token
+  # Secret with credentials that can read MLflow's bucket. Defaults to those of MLflow.
+  storeCredentials:
+    # Name of the Secret.
+    name: ''
+    # Key in the Secret that contains the access key ID.
+    accessKey: accesskey
+    # Key in the Secret that contains the secret access key.
+    secretKey: secretkey
+  # Number of replicas. With more than one, a PodDisruptionBudget is created.
+  replicas: 1
+  # Image of the console. Pipeline steps use the same image.
+  image:
+    # Image registry. Leave empty for the default registry.
+    registry: ''
+    # Image repository.
+    repository: sluice-components
+    # Image tag. Defaults to the chart's appVersion. `latest` is rejected.
+    tag: ''
+    # Image digest. If set, it is used instead of the tag.
+    digest: ''
+    # Image pull policy.
+    pullPolicy: IfNotPresent
+  # Additional environment variables, in the format of a container's `env`.
+  extraEnv: []
+  # ServiceAccount of the Pods. It has no rights on Sluice's objects.
+  serviceAccount:
+    # Create the ServiceAccount. If false, the one in `name` must exist.
+    create: true
+    # Name of the ServiceAccount. Defaults to the name of the chart's objects.
+    name: ''
+    # Annotations of the ServiceAccount, for example to bind it to a cloud IAM role.
+    annotations: {}
+  # Resources of each replica.
+  resources:
+    # Resource requests.
+    requests:
+      # CPU, in cores.
+      cpu: 100m
+      # Memory, in bytes.
+      memory: 384Mi
+    # Resource limits.
+    limits:
+      # CPU, in cores.
+      cpu: '2'
+      # Memory, in bytes.
+      memory: 1Gi
   # Pod scheduling, metadata and user ID.
   pod:
     # User and group ID of the processes, and group ID of the volumes.

@@ -128,6 +128,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     assert may == {
         "operator-token": (Scope.READ, Scope.OPERATE),
         "audit-token": (Scope.AUDIT,),
+        "console-token": (Scope.REVIEW, Scope.LABEL, Scope.AUDIT),
         "serving-token": (Scope.WRITE,),
         "label-token": (Scope.LABEL,),
         "erase-token": (Scope.ERASE,),

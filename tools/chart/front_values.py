@@ -18,6 +18,8 @@ LedgerPath = Annotated[str, Field(pattern=r"^/v1(/[a-z-]+)+$")]
 class Hosts(Part):
     """DNS name of each service. A service without one is not exposed."""
 
+    console: Host = ""
+    """Host for the web console, which this installs. Requires login."""
     mlflow: Host = ""
     """Host for the MLflow UI and API. Requires login."""
     pipelines: Host = ""
@@ -60,7 +62,7 @@ class Tls(Part):
 
 
 class Login(Part):
-    """The OIDC provider, and the users who can access MLflow and Kubeflow."""
+    """The OIDC provider, and the users who can access the console, MLflow and Kubeflow."""
 
     issuer: HttpsUrl = ""
     """The `issuer` in the provider's `/.well-known/openid-configuration`."""
@@ -110,7 +112,7 @@ class FrontValues(Part):
     tls: Tls = Tls()
     """TLS certificate of the Ingress, for all hosts. Set `issuer` or `existingSecret`."""
     login: Login = Login()
-    """The OIDC provider, and the users who can access MLflow and Kubeflow."""
+    """The OIDC provider, and the users who can access the console, MLflow and Kubeflow."""
     ledger_paths: tuple[LedgerPath, ...] = ("/v1/labels", "/v1/events")
     """Ledger paths to expose."""
     sources: tuple[dict[str, Any], ...] = ()

@@ -3,6 +3,7 @@
 from pydantic import Field
 
 from tools.chart.backup_values import BackupValues
+from tools.chart.console_values import ConsoleValues
 from tools.chart.data_values import (
     Artifacts,
     LedgerValues,
@@ -95,3 +96,5 @@ class Umbrella(Part):
     """Backups of the databases, the buckets and Sluice's Kubernetes objects."""
     front: FrontValues = FrontValues()
     """Access from outside the cluster, with TLS and login. Disabled until you set a host."""
+    console: ConsoleValues = ConsoleValues()
+    """The web console. It is installed if `front.hosts.console` is set."""

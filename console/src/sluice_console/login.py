@@ -24,6 +24,10 @@ class Login(Protocol):
     def cookie_prefix(self) -> str:
         """The start of the names of this console's cookies. `__Host-` makes them HTTPS-only."""
 
+    @property
+    def sign_out_address(self) -> str:
+        """The address that ends the session, or "" if there is none."""
+
     def find_origin(self, host: str) -> str:
         """Return the console's origin for a `Host` header, or "" if the host is not ours."""
 
@@ -40,6 +44,8 @@ class Login(Protocol):
 
 class SecretLogin:
     """Admits anyone who has opened the address with the secret, as the user of this process."""
+
+    sign_out_address = ""
 
     def __init__(self, target: Target, user: str = "", command: str = "sluice console") -> None:
         self._user, self._command = user, command

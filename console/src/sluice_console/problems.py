@@ -7,6 +7,7 @@ from threading import BoundedSemaphore
 from typing import Final, Literal, TypeVar, get_args
 
 from sluice import errors
+from sluice.services.access import is_login_rejected
 from sluice.services.error_classes import choose_error_class
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 
@@ -58,6 +59,8 @@ def describe_error(error: Exception) -> Problem:
     if isinstance(error, RefusalError):
         return Problem(error.status, str(error))
     code = getattr(error, "code", "")
+    if is_login_rejected(error):
+        return Problem(HTTPStatus.UNAUTHORIZED, format_message(error), code)
     kind = type(error) if isinstance(error, errors.SluiceError) else choose_error_class(error, code)
     return Problem(_STATUSES.get(kind, HTTPStatus.BAD_GATEWAY), format_message(error), code)
 

@@ -32,9 +32,10 @@ def serve_console(target: Target, port: int | None = None) -> Iterator[str]:
         InvalidInputError: The requested port is not available.
         ClusterError: The kubeconfig is not usable.
     """
-    login = SecretLogin(share_login(target))
-    with serve_app(create_app(login), login.secret, port) as address:
-        yield address
+    with share_login(target) as shared:
+        login = SecretLogin(shared)
+        with serve_app(create_app(login), login.secret, port) as address:
+            yield address
 
 
 @contextmanager

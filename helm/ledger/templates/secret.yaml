@@ -4,8 +4,8 @@
 {{- $holders := list }}
 {{- $earlier := list }}
 {{- $tokens := dict }}
-{{- $added := dict "operator" "operate" "training" "record" "audit" "audit" }}
-{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" "streams" "write label monitor" "audit" "" }}
+{{- $added := dict "operator" "operate" "training" "record" "audit" "audit" "console" "audit" }}
+{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" "streams" "write label monitor" "audit" "" "console" "review label" }}
 {{- $token := include "sluice.kept" (list $ $name (printf "%s-token" $who) 43) }}
 {{- $_ := set $tokens (printf "%s-token" $who) $token }}
 {{- $entry := dict "name" $who "sha256" ($token | b64dec | sha256sum) }}

@@ -1,6 +1,7 @@
 {{- /* front.exposed: the Service and ports of each entry in front.hosts that has a host, as JSON. */ -}}
 {{- define "front.exposed" -}}
 {{- $services := dict
+  "console" (dict "chart" "console" "port" 8080 "podPort" 8080 "hasLogin" true "isOwn" true)
   "mlflow" (dict "chart" "mlflow" "port" 5000 "podPort" 5000 "hasLogin" true)
   "pipelines" (dict "chart" "kfp" "port" 80 "podPort" 3000 "hasLogin" true "service" "ml-pipeline-ui")
   "ledger" (dict "chart" "ledger" "port" 8080 "podPort" 8080)
@@ -22,7 +23,7 @@
 {{- $root := index . 0 }}{{- $exposed := index . 1 }}{{- $front := $root.Values.front }}
 {{- $taken := dict }}
 {{- range $name, $one := $exposed }}
-{{- if not (index $root.Values $one.chart).enabled }}
+{{- if not (or $one.isOwn (index $root.Values $one.chart).enabled) }}
 {{- fail (printf "sluice: front.hosts.%s: this release does not install %s; remove the host, or set %s.enabled" $name $one.chart $one.chart) }}
 {{- end }}
 {{- with get $taken $one.host }}

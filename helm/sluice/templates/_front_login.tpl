@@ -43,6 +43,8 @@
         require_expiration: true
         clock_skew_seconds: 10
         from_headers: [{name: authorization, value_prefix: "Bearer "}, {name: x-sluice-id-token}]
+        # The routes remove these headers where the service does not need them.
+        forward: true
         payload_in_metadata: claims
         normalize_payload_in_metadata: {space_delimited_claims: [scope, scp]}
         remote_jwks:
@@ -169,6 +171,7 @@ or_ids:
   (list (printf "%s && ('hasgroups' in %s || 'groups' in %s['_claim_names'])" $denied $claims $claims) "Access denied. The provider omitted the groups, because this account has too many. In Entra ID, send only the groups assigned to the application, or use app roles with front.login.groupsClaim: roles.")
   (list $denied (printf "Access denied. %s %s" $causes $switch))
   (list "response.code_details.contains('Jwt_is_missing')" "The OIDC provider sent no ID token. Open /oauth2/signout and log in again. If this recurs, set front.login.refresh to false.")
+  (list "response.code_details.contains('Jwt_is_expired')" "The token has expired. In a browser, open /oauth2/signout and log in again.")
   (list "response.code_details.contains('not allowed')" "Not logged in. Open this address in a browser, or send the header Authorization: Bearer TOKEN.")
 -}}
 mappers:

@@ -2,7 +2,7 @@
        so that they apply with any ingress controller. Every route requires login unless it disables it. */ -}}
 {{- define "front.proxy" -}}
 {{- $front := index . 0 }}{{- $exposed := index . 1 }}{{- $login := $front.login }}
-{{- $hasLogin := or $exposed.mlflow $exposed.pipelines }}
+{{- $hasLogin := or $exposed.console $exposed.mlflow $exposed.pipelines }}
 {{- $noLogin := dict }}
 {{- if $hasLogin }}
 {{- $off := dict "@type" "type.googleapis.com/envoy.config.route.v3.FilterConfig" "disabled" true }}
@@ -104,9 +104,15 @@ static_resources:
     headers: [{name: origin, string_match: {exact: "https://{{ $one.host }}"}, invert_match: true}]
   {{- include "front.refuse" (list 403 "cross-origin requests are not allowed" $noLogin) | nindent 2 }}
 - match: {prefix: /}
+  {{- if eq $name "console" }}
+  # Only the console receives the ID token, which it passes to the API server.
+  route: {cluster: console, timeout: 0s}
+  request_headers_to_remove: [authorization]
+  {{- else }}
   # MLflow accepts only its Service name as the host, and does not know the external origin.
   route: {cluster: {{ $name }}, timeout: 0s{{ if eq $name "mlflow" }}, host_rewrite_literal: "{{ $one.service }}:{{ $one.port }}"{{ end }}}
   request_headers_to_remove: [authorization, cookie, origin, x-sluice-id-token]
+  {{- end }}
 {{- else }}
 {{- /* Envoy limits the size of a regular expression, so the prediction paths need two routes. */}}
 {{- $modelPaths := list `/v2/models/[\w.-]+(/versions/[\w.-]+)?(/infer|/ready)?` `/v2/models/[\w-]+/(invocations|openapi\.json)|/v1/models/[\w-]+:predict` }}

@@ -14,7 +14,7 @@
 {{- $selector := include "sluice.selector" $chart }}
 {{- $hosts := list }}
 {{- range $exposed }}{{ $hosts = append $hosts .host }}{{ end }}
-{{- $hasLogin := or $exposed.mlflow $exposed.pipelines }}
+{{- $hasLogin := or $exposed.console $exposed.mlflow $exposed.pipelines }}
 {{- $proxy := include "front.proxy" (list $values $exposed) | fromYaml }}
 {{- with $proxy.Error }}{{ fail (printf "sluice: front: cannot build the proxy's configuration: %s" .) }}{{ end }}
 apiVersion: apps/v1
@@ -95,7 +95,7 @@ spec:
       {{- end }}
 {{- range $service, $one := $exposed }}
 {{- /* The gateway already allows all peers. Skip services without their own policy, which this one would isolate. */}}
-{{- if and $one.podPort (index $.Values $one.chart).networkPolicy.enabled }}
+{{- if or $one.isOwn (and $one.podPort (index $.Values $one.chart).networkPolicy.enabled) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -105,7 +105,7 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "sluice.selector" (index $.Subcharts $one.chart) | nindent 6 }}
+    matchLabels: {{- include "sluice.selector" (dict "Chart" (dict "Name" $one.chart) "Release" $.Release) | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - from:

@@ -5,13 +5,14 @@ JSON, because typed models would cost more than all the operator's other work. T
 retries.
 """
 
+import copy
 import json
 import logging
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Self
 from urllib.parse import urlencode
 
 import orjson
@@ -47,6 +48,7 @@ LOG = logging.getLogger(__name__)
 JSON = "application/json"
 APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
+METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 TUNNEL_PROTOCOL = "v4.channel.k8s.io"
 UNKNOWN_OUTCOME = "the request may or may not have taken effect"
 NO_OBJECT = "1"
@@ -112,6 +114,15 @@ class KubernetesClient:
         """Address of the API server."""
         return self._connection.host
 
+    def with_credentials(self, headers: Sequence[tuple[str, str]]) -> Self:
+        """Return a client for another identity, which shares the connections of this one.
+
+        This client must have no credentials, because a certificate belongs to a connection.
+        """
+        other = copy.copy(self)
+        other._connection = self._connection.with_credentials(headers)  # noqa: SLF001 - a copy
+        return other
+
     def get(self, kind: Kind, namespace: str, name: str) -> Object | None:
         """See `KubernetesApi`."""
         request = RequestInfo(verb="get", kind=kind, namespace=namespace, name=name)
@@ -130,6 +141,11 @@ class KubernetesClient:
         answer = self._send("GET", request, query=query)
         items = (self._object(kind, item) for item in answer["items"])
         return ObjectList(items, version=int(answer["metadata"]["resourceVersion"]))
+
+    def list_metadata(self, kind: Kind, namespace: str = "") -> Sequence[Object]:
+        """Return only the `metadata` of all objects of a kind."""
+        request = RequestInfo(verb="list", kind=kind, namespace=namespace)
+        return tuple(self._send("GET", request, headers={"Accept": METADATA_LIST})["items"] or ())
 
     def create(self, kind: Kind, body: Object) -> Object:
         """See `KubernetesApi`.
@@ -261,15 +277,17 @@ class KubernetesClient:
                 raise self._refusal(request, _read_response(answer))
             yield from read_lines(answer.stream(amt=None, decode_content=True))
 
-    def allowed(self, verb: str, kind: Kind, namespace: str = "", subresource: str = "") -> bool:
-        """See `KubernetesApi`."""
+    def allowed(
+        self, verb: str, kind: Kind, namespace: str = "", subresource: str = "", name: str = ""
+    ) -> bool:
+        """See `KubernetesApi`. With a `name`, roles that list it in `resourceNames` count too."""
         attributes = {
             "verb": verb,
             "group": kind.group,
             "resource": kind.plural,
             "subresource": subresource,
             "namespace": namespace,
-        }
+        } | ({"name": name} if name else {})
         review = _with_type_meta(ACCESS_REVIEW, {"spec": {"resourceAttributes": attributes}})
         answer = self._send("POST", RequestInfo(verb="create", kind=ACCESS_REVIEW), review)
         return bool(answer["status"]["allowed"])

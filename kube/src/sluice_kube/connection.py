@@ -1,12 +1,13 @@
 """Authenticated connections to an API server."""
 
+import copy
 import ssl
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 from math import inf
-from typing import Any
+from typing import Any, Self
 from urllib.parse import unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
@@ -30,6 +31,13 @@ class Connection:
         self._api = _connect(configuration)
         self._lock = threading.Lock()
         self._renewed_at = -inf
+        self._credentials: Sequence[tuple[str, str]] = ()
+
+    def with_credentials(self, headers: Sequence[tuple[str, str]]) -> Self:
+        """Return a connection that shares this one's pool, and adds headers to each request."""
+        other = copy.copy(self)
+        other._credentials = tuple(headers)  # noqa: SLF001 - a copy of this object
+        return other
 
     def request(
         self, method: str, url: str, *, headers: Mapping[str, str], **options: Any
@@ -88,6 +96,7 @@ class Connection:
 
     def _add_login(self, api: ApiClient, given: Mapping[str, str]) -> HTTPHeaderDict:
         headers = HTTPHeaderDict(given)
+        headers.extend(self._credentials)
         if isinstance(api.configuration, Login):
             headers.extend(api.configuration.impersonation)
         try:

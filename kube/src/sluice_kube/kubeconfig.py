@@ -27,6 +27,8 @@ class Kubeconfig:
     """The files in use, in the format of KUBECONFIG."""
     context: str
     namespace: str = ""
+    namespaces: frozenset[str] = frozenset()
+    """The namespaces of all contexts that have the same cluster."""
     proxy_url: str = ""
     """The cluster's `proxy-url`."""
     token_file: Path | None = None
@@ -72,11 +74,20 @@ def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeco
         files=os.pathsep.join(map(str, documents)),
         context=name,
         namespace=chosen.get("namespace") or "",
+        namespaces=frozenset(_list_namespaces(documents, chosen.get("cluster"))),
         proxy_url=cluster.get("proxy-url") or "",
         token_file=file.parent / token_file if token_file else None,
         command=(user.get("exec") or {}).get("command", ""),
         impersonation=tuple(_list_impersonation(user)),
     )
+
+
+def _list_namespaces(documents: Mapping[Path, Mapping[str, Any]], cluster: object) -> Iterator[str]:
+    for document in documents.values():
+        for entry in document.get("contexts") or ():
+            context = entry.get("context") or {}
+            if context.get("cluster") == cluster and context.get("namespace"):
+                yield str(context["namespace"])
 
 
 def _list_impersonation(user: Mapping[str, Any]) -> Iterator[tuple[str, str]]:

@@ -99,6 +99,25 @@ def login(kubeconfig: Path | None = None, context: str = "") -> Login:
     return configuration
 
 
+def find_pod_server(account: Path) -> Configuration:
+    """Return the address and CA of this Pod's API server, without any credentials.
+
+    Raises:
+        LoginError: The process does not run in a Pod, or the folder `account` has no `ca.crt`.
+    """
+    host, port = (os.environ.get(f"KUBERNETES_SERVICE_{part}") for part in ("HOST", "PORT"))
+    if not (host and port and (account / "ca.crt").is_file()):
+        raise LoginError(
+            "cannot find the API server; run in a Pod, which has KUBERNETES_SERVICE_HOST and"
+            f" KUBERNETES_SERVICE_PORT, and mount the cluster's CA at {account / 'ca.crt'}",
+            code="CredentialsUnavailable",
+        )
+    configuration = Configuration()
+    configuration.host = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+    configuration.ssl_ca_cert, configuration.proxy = str(account / "ca.crt"), None
+    return configuration
+
+
 def default_namespace(kubeconfig: Path | None = None, context: str = "") -> str:
     """Return the namespace that kubectl would use with the same login.
 

@@ -94,6 +94,7 @@ AUTOSCALER = Kind(
 DEPLOYMENT = Kind(group="apps", version="v1", kind="Deployment", plural="deployments")
 STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
 LEASE = Kind(group="coordination.k8s.io", version="v1", kind="Lease", plural="leases")
+NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")
 SERVICE = Kind(group="", version="v1", kind="Service", plural="services")
 CONFIG_MAP = Kind(group="", version="v1", kind="ConfigMap", plural="configmaps")

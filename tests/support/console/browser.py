@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from importlib.resources import files
@@ -48,13 +48,15 @@ def launch_browser() -> Iterator[Browser]:
 
 
 @contextmanager
-def open_page(browser: Browser, address: str, **options: Any) -> Iterator[Page]:
+def open_page(
+    browser: Browser, address: str, also: Sequence[str] = (), **options: Any
+) -> Iterator[Page]:
     """Open a page in a new profile. Fail on script errors, CSP violations and foreign requests."""
     problems: list[str] = []
-    origin = urlsplit(address)[:2]
+    origins = {urlsplit(one)[:2] for one in (address, *also)}
 
     def note_request(request: Any) -> None:
-        if urlsplit(request.url)[:2] != origin:
+        if urlsplit(request.url)[:2] not in origins:
             problems.append(f"request to {request.url}")
 
     def note_message(message: Any) -> None:

@@ -116,10 +116,15 @@ class Site:
     credential: Credential
     """For all hosts; clients trust it."""
     folder: Path
+    objects: tuple[Object, ...]
+    """Everything that the chart rendered."""
+
+    def build_trust(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cadata=self.credential.certificate.decode())
 
     def open_client(self, **headers: str) -> httpx.Client:
         """Open a client that keeps cookies and follows redirects."""
-        trust = ssl.create_default_context(cadata=self.credential.certificate.decode())
+        trust = self.build_trust()
         return httpx.Client(verify=trust, headers=headers, follow_redirects=True, trust_env=False)
 
     def sign(self, **changes: Any) -> str:
@@ -134,7 +139,8 @@ def running_proxy(folder: Path, services: Mapping[str, int], *sets: str) -> Iter
     (folder / "client-secret").write_text(CLIENT_SECRET)
     (folder / "cookie-secret").write_text("0123456789abcdef" * 4)
     trust = f"front.login.caBundle={json.dumps(credential.certificate.decode())}"
-    deployment = named(rendered(build_values(trust, *sets)), "Deployment", "sluice-front")
+    objects = rendered(build_values(trust, *sets))
+    deployment = named(objects, "Deployment", "sluice-front")
     *options, text = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
     config = json.loads(text.replace("/etc/sluice/login", str(folder)))
     (port,) = free_ports(1)
@@ -151,6 +157,7 @@ def running_proxy(folder: Path, services: Mapping[str, int], *sets: str) -> Iter
             proxy_port=port,
             credential=credential,
             folder=folder,
+            objects=objects,
         )
 
 

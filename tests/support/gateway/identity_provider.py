@@ -81,7 +81,11 @@ class IdentityProvider:
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 content = provider.jwks.encode()
+                if self.path == "/.well-known/openid-configuration":
+                    keys = f"https://{self.headers['host']}/keys"
+                    content = json.dumps({"issuer": ISSUER, "jwks_uri": keys}).encode()
                 self.send_response(200)
+                self.send_header("content-type", "application/json")
                 self.send_header("content-length", str(len(content)))
                 self.end_headers()
                 self.wfile.write(content)

@@ -198,6 +198,16 @@ class ControlPlane:
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
         return self.kubeconfig_for(f"system:serviceaccount:{namespace}:{name}", groups)
 
+    def trust_issuers(self, *authenticators: Any) -> None:
+        """Replace the OIDC issuers. The API server loads them in the background."""
+        configuration = {
+            "apiVersion": "apiserver.config.k8s.io/v1beta1",
+            "kind": "AuthenticationConfiguration",
+            "jwt": authenticators,
+        }
+        (self.folder / "authentication.new").write_text(json.dumps(configuration))
+        (self.folder / "authentication.new").replace(self.folder / "authentication.json")
+
     def client(self, user: Path | None = None) -> httpx.Client:
         """An HTTP client that logs in as a kubeconfig's user; as the administrator if none."""
         return httpx.Client(
@@ -272,6 +282,7 @@ class ControlPlane:
         self._authority.server("127.0.0.1").write(self.folder, "server")
         (self.folder / "tokens.key").write_bytes(signing_key())
         (self.folder / "audit.policy").write_text(json.dumps(AUDIT_POLICY))
+        self.trust_issuers()
         self.kubeconfig_for(ADMIN, ("system:masters",))
 
     def _etcd_options(self) -> list[str]:
@@ -300,6 +311,7 @@ class ControlPlane:
             "--endpoint-reconciler-type=none",
             "--service-cluster-ip-range=10.0.0.0/24",
             "--authorization-mode=RBAC",
+            f"--authentication-config={file('authentication.json')}",
             f"--client-ca-file={file('ca.crt')}",
             f"--tls-cert-file={file('server.crt')}",
             f"--tls-private-key-file={file('server.key')}",

@@ -1,19 +1,28 @@
 """The name and rights of one user, and the objects that the user can see in all namespaces."""
 
-from contextlib import suppress
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 
 from sluice_core.errors import SpecError
 from sluice_core.user import find_user
-from sluice_kube.errors import ForbiddenError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, namespace_of
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_kube.client import KubernetesClient
+from sluice_kube.errors import ForbiddenError, NotFoundError
+from sluice_kube.kubeconfig import read_kubeconfig
+from sluice_kube.resources import MODEL_DEPLOYMENT, NAMESPACE, Kind, Object, name_of, namespace_of
+from sluice_operator.laptop.home import NAMESPACE as LOCAL_NAMESPACE
 
 from sluice.services.cluster.installation import check_namespace, log_in
+from sluice.services.environment import PROXY_BYPASS
 from sluice.services.home import open_home
+from sluice.services.namespace_finder import NamespaceFinder
 from sluice.services.target import Session, Target
+
+_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?")
+_OTHER_NAMESPACE: Final = " To open another namespace, add `?namespace=NAME` to the address."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,16 +39,23 @@ class Right:
 VIEW_DEPLOYMENTS: Final = Right(verb="get", kind=MODEL_DEPLOYMENT, role="sluice-viewer")
 
 
-def share_login(target: Target) -> Target:
-    """Return a target whose operations share one login, instead of each reading the kubeconfig.
+@contextmanager
+def share_login(target: Target) -> Iterator[Target]:
+    """Yield a target whose operations share one login, instead of each reading the kubeconfig.
 
     Raises:
         ClusterError: The login failed.
     """
     if not target.is_cluster:
-        return target
-    api, namespace, context = log_in(target)
-    return replace(target, session=Session(api=api, namespace=namespace, context=context))
+        yield target
+        return
+    with PROXY_BYPASS:  # otherwise port-forwards would change variables that other threads read
+        yield replace(target, session=_open_session(target))
+
+
+def is_login_rejected(error: Exception) -> bool:
+    """Return whether an error means that the API server did not accept the credentials."""
+    return isinstance(error, ForbiddenError) and error.code == "Unauthorized"
 
 
 class Access:
@@ -50,7 +66,8 @@ class Access:
 
     def __init__(self, target: Target) -> None:
         self._target = target
-        self._denials: dict[tuple[Right, str, str], str] = {}
+        self._rights: dict[tuple[str, Kind, str, str, str], bool] = {}
+        self._lists: dict[tuple[Kind, str], dict[str, list[Object] | None]] = {}
 
     @property
     def is_cluster(self) -> bool:
@@ -60,13 +77,31 @@ class Access:
     @cached_property
     def user(self) -> str:
         """The name under which the user's actions are recorded."""
-        return log_in(self._target)[0].whoami() if self.is_cluster else find_user()
+        return self._session.api.whoami() if self.is_cluster else find_user()
 
     @cached_property
     def namespaces(self) -> tuple[str, ...]:
-        """The namespaces to offer: those with visible deployments, or else the user's default."""
-        found = sorted({namespace_of(body) for body in self.list_objects(MODEL_DEPLOYMENT)})
-        return tuple(found) or (log_in(self._target)[1] if self.is_cluster else NAMESPACE,)
+        """The namespaces to offer, of which there is at least one.
+
+        These are the user's own, or those with deployments if the user can see the whole cluster.
+        """
+        if not self.is_cluster:
+            return (LOCAL_NAMESPACE,)
+        found = self._find_scopes(MODEL_DEPLOYMENT)
+        if found == [""]:
+            listed: Sequence[Object] | None = self._lists.get((MODEL_DEPLOYMENT, ""), {}).get("")
+            if listed is None:
+                listed = self._list(self._session.api.list_metadata, MODEL_DEPLOYMENT, "") or ()
+            found = sorted(set(map(namespace_of, listed)))
+        return tuple(found) or (self._session.namespace,)
+
+    def authenticate(self) -> str:
+        """Check the credentials now, and return the user's name.
+
+        Raises:
+            ClusterError: The API server is unavailable, or rejected the credentials.
+        """
+        return self.user
 
     def select(self, namespace: str) -> Target:
         """Return the installation of a namespace, with the user's credentials.
@@ -77,35 +112,128 @@ class Access:
         """
         if self.is_cluster:
             check_namespace(namespace)
+            if not self._is_served(namespace):
+                raise NotFoundError(
+                    f"this console does not show namespace {namespace}; run `sluice console -n"
+                    f" {namespace}` on your machine, or add it to `console.namespaces` in Helm",
+                    code="NamespaceNotFound",
+                )
             return replace(self._target, namespace=namespace)
-        if namespace != NAMESPACE:
+        if namespace != LOCAL_NAMESPACE:
             raise SpecError(
-                f"local mode has only the namespace {NAMESPACE}", code="NamespaceNotFound"
+                f"local mode has only the namespace {LOCAL_NAMESPACE}", code="NamespaceNotFound"
             )
         return self._target
 
     def find_denial(self, right: Right, namespace: str, name: str = "") -> str:
-        """Return a sentence that names a right that the user lacks, or "" if the user has it."""
-        target = self.select(namespace)
+        """Return a sentence that names a right that the user lacks, or "" if the user has it.
+
+        Args:
+            right: The permission.
+            namespace: The namespace of the object.
+            name: The name of the object, for roles with `resourceNames`.
+        """
+        self.select(namespace)
         if not self.is_cluster:
             return ""
-        if (right, namespace, name) not in self._denials:
-            api = log_in(target)[0]
-            is_allowed = api.allowed(right.verb, right.kind, namespace, right.subresource)
-            denial = "" if is_allowed else _format_denial(right, namespace)
-            self._denials[right, namespace, name] = denial
-        return self._denials[right, namespace, name]
+        if name and not _NAME.fullmatch(name):  # in a URL, it could address another object
+            raise NotFoundError(f"there is no {right.kind.kind} {name!r}; check the address")
+        may = partial(self._may, right.verb, right.kind, namespace, right.subresource)
+        # The right on all objects comes first, so that a list needs one request for all its rows.
+        return "" if may() or (name and may(name)) else _format_denial(right, namespace)
 
     def list_objects(self, kind: Kind, namespace: str = "") -> list[Object]:
-        """Return the objects that the user may list, in one namespace or in all."""
+        """Return the objects that the user may list, in one namespace or in all.
+
+        Raises:
+            ClusterError: The API server is unavailable or rejected the credentials, or the user may
+                list neither this kind nor deployments there.
+        """
         target = self.select(namespace) if namespace else self._target
         if not self.is_cluster:
-            return list(open_home(target.home).objects.list(kind, NAMESPACE))
-        api, default, _ = log_in(target)
-        for scope in dict.fromkeys((target.namespace, default)):
-            with suppress(ForbiddenError):
-                return list(api.list(kind, scope))
-        return []
+            return list(open_home(target.home).objects.list(kind, LOCAL_NAMESPACE))
+        return [body for one in self._collect(kind, namespace).values() for body in one or ()]
+
+    def list_denied(self, kind: Kind, namespace: str = "") -> list[str]:
+        """Return the namespaces whose deployments the user can see, but not objects of a kind.
+
+        `list_objects` omits these, and the two methods share their requests.
+        """
+        lists = self._collect(kind, namespace) if self.is_cluster else {}
+        return [scope for scope, found in lists.items() if found is None]
+
+    @cached_property
+    def _session(self) -> Session:
+        return self._target.session or _open_session(self._target)
+
+    @cached_property
+    def _own_namespaces(self) -> list[str]:
+        return self._session.finder.find(self._session.api, self.user)
+
+    def _is_served(self, namespace: str) -> bool:
+        served = self._target.session.namespaces if self._target.session else ()
+        return not served or namespace in served
+
+    def _may(
+        self, verb: str, kind: Kind, namespace: str, subresource: str = "", name: str = ""
+    ) -> bool:
+        key = (verb, kind, namespace, subresource, name)
+        if key not in self._rights:
+            self._rights[key] = self._session.api.allowed(*key)
+        return self._rights[key]
+
+    def _find_scopes(self, kind: Kind) -> list[str]:
+        """Return the namespaces in which to list a kind, where "" is the whole cluster."""
+        if not kind.namespaced:
+            return [""]
+        if self._target.namespace or len(self._session.namespaces) == 1:
+            return [self._target.namespace or self._session.namespace]
+        return [""] if self._may("list", kind, "") else self._own_namespaces
+
+    def _collect(self, kind: Kind, namespace: str) -> dict[str, list[Object] | None]:
+        if (kind, namespace) in self._lists:
+            return self._lists[kind, namespace]
+        if namespace:
+            self.select(namespace)
+        session = self._session
+        scopes = [namespace] if namespace else self._find_scopes(kind) or [session.namespace]
+        lists = {scope: self._list(session.api.list, kind, scope) for scope in scopes}
+        if all(one is None for one in lists.values()) and kind.namespaced:
+            where = namespace or (scopes[0] if len(scopes) == 1 else session.namespace)
+            if not any(self._may("list", MODEL_DEPLOYMENT, scope) for scope in scopes):
+                denial = _format_denial(replace(VIEW_DEPLOYMENTS, verb="list", kind=kind), where)
+                advice = "" if namespace else _OTHER_NAMESPACE
+                raise ForbiddenError(denial + advice, code="Forbidden")
+        elif namespace and lists[namespace] and kind == MODEL_DEPLOYMENT:
+            session.finder.remember(self.user, namespace)
+        self._lists[kind, namespace] = lists
+        return lists
+
+    def _list(
+        self, fetch: Callable[[Kind, str], Sequence[Object]], kind: Kind, scope: str
+    ) -> list[Object] | None:
+        """Return the objects in served namespaces, or None if RBAC forbids the request."""
+        try:
+            found = fetch(kind, scope)
+        except ForbiddenError as error:
+            if error.code != "Forbidden":
+                raise
+            return None
+        return [one for one in found if not kind.namespaced or self._is_served(namespace_of(one))]
+
+
+def _open_session(target: Target) -> Session:
+    api, namespace, context = log_in(target)
+    named = read_kubeconfig(target.kubeconfig, context).namespaces if context else frozenset()
+    finder = NamespaceFinder(partial(_list_candidates, api, {namespace, *named}))
+    return Session(api=api, namespace=namespace, context=context, finder=finder)
+
+
+def _list_candidates(api: KubernetesClient, named: Collection[str]) -> Collection[str]:
+    """Return all namespaces if the user may list them, or else those in the kubeconfig."""
+    if api.allowed("list", NAMESPACE):
+        return [name_of(one) for one in api.list_metadata(NAMESPACE)]
+    return named
 
 
 def _format_denial(right: Right, namespace: str) -> str:

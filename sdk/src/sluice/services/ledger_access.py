@@ -11,7 +11,7 @@ from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_operator.laptop.home import Home
 
 from sluice.services.notices import warn, warn_about_variable
-from sluice.services.target import Target
+from sluice.services.target import Backends, Target
 
 
 @contextmanager
@@ -30,6 +30,9 @@ def open_named_ledger(
         LedgerError: There is no such ledger.
         ClusterError: The cluster's ledger cannot be reached.
     """
+    if target.backends:
+        yield _open_directly(target, target.backends)
+        return
     token = ""
     with ExitStack() as resources:
         if url:
@@ -47,6 +50,15 @@ def open_named_ledger(
             url = installation.select_records(installation.open_ledger(""), role)
             token = installation.find_ledger_token(role)
         yield resources.enter_context(closing(_open(url, token)))
+
+
+def _open_directly(target: Target, backends: Backends) -> Ledger:
+    from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.namespace_ledger import open_namespace_ledger  # noqa: PLC0415 - as above
+
+    with connect(target) as installation:
+        url = installation.open_ledger("")
+        return open_namespace_ledger(url, backends.ledger_token_file, installation.namespace)
 
 
 def _open(url: str, token: str) -> Ledger:

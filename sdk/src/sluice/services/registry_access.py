@@ -126,6 +126,11 @@ def open_registry(
         return
     from sluice.services.cluster import installation as cluster  # noqa: PLC0415 - slow to import
 
+    if target.backends:  # no variable changes, so threads need not wait for each other
+        with cluster.connect(target) as installation:
+            uri, place = installation.open_registry(), f"the registry in {installation.place}"
+            yield Registry(uri=uri, place=place, target=target, installation=installation)
+        return
     with STORE_LOCK, cluster.connect(target) as installation:
         variable = "" if named is None else find_user_registry()
         if variable and not named:

@@ -1,6 +1,7 @@
 """The installation that an operation acts on: a local state directory or a cluster."""
 
 import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -8,8 +9,23 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
 
+    from sluice.services.namespace_finder import NamespaceFinder
+
 HOME = Path(".sluice")
 DEFAULT_WORKSPACE = Path("build/sluice")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backends:
+    """The services that a Pod reaches directly, with its own credentials. An empty URL is none."""
+
+    namespaces: frozenset[str]
+    """The namespaces that use this ledger and registry. If empty, all do."""
+    ledger: str = field(repr=False)
+    ledger_token_file: Path
+    registry: str = field(repr=False)
+    feature_stores: Mapping[str, str] = field(repr=False, hash=False)
+    """The URL of the online store of each namespace."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -19,7 +35,12 @@ class Session:
     api: "KubernetesClient"
     namespace: str
     """The namespace of a target that selects none."""
+    finder: "NamespaceFinder"
     context: str = ""
+    namespaces: frozenset[str] = frozenset()
+    """The only namespaces that may be selected. If empty, any may be."""
+    backends: Backends | None = None
+    """If set, these are used instead of the user's port-forwards and Secrets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,6 +60,11 @@ class Target:
     def is_cluster(self) -> bool:
         """Whether the target is a cluster."""
         return bool(self.kubeconfig or self.context or self.namespace or self.session)
+
+    @property
+    def backends(self) -> Backends | None:
+        """The services to reach directly, if this process runs in the console's Pod."""
+        return self.session.backends if self.session else None
 
     def format_command(self, *words: str) -> str:
         """Return a shell-quoted `sluice` command for the same target."""

@@ -25,9 +25,10 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
+from typing_extensions import override
 
 from sluice.services.environment import PROXY_BYPASS, override_variables, read_user_variables
-from sluice.services.target import Target
+from sluice.services.target import Backends, Target
 
 OPTIONS: Final = ClientOptions(
     user_agent="sluice-cli", field_manager="sluice-cli", connect_seconds=5.0, role=USER_REMEDY
@@ -63,7 +64,8 @@ def connect(target: Target) -> Iterator["ClusterInstallation"]:
     """
     api, namespace, context = log_in(target)
     with ExitStack() as resources:
-        yield ClusterInstallation(api, namespace, context, resources, target)
+        kind = _DirectInstallation if target.backends else ClusterInstallation
+        yield kind(api, namespace, context, resources, target)
 
 
 def log_in(target: Target) -> tuple[KubernetesClient, str, str]:
@@ -114,9 +116,8 @@ class ClusterInstallation:
         self._own_variables = frozenset(
             name for name, value in read_user_variables().items() if value
         )
-        self._services = self._list_services()
-        if not self._services and not self.addresses:
-            raise self._not_installed()
+        self._target = target or Target()
+        self._services = self._find_services()
 
     @cached_property
     def addresses(self) -> Mapping[str, str]:
@@ -181,10 +182,11 @@ class ClusterInstallation:
 
     def select_records(self, url: str, role: str) -> str:
         """Add the namespace to the ledger's URL, unless the user has chosen another one."""
-        if "SLUICE_LEDGER_NAMESPACE" in os.environ:
+        if "SLUICE_LEDGER_NAMESPACE" in os.environ and not self._target.session:
             return url
         # A namespace without deployments only hosts the ledger, unless it trains its first model.
-        if role != "training":
+        # The console has a session, and each of its pages is about one namespace.
+        if role != "training" and not self._target.session:
             with suppress(ForbiddenError):
                 if not self.api.list(MODEL_DEPLOYMENT, self.namespace):
                     return url
@@ -314,6 +316,12 @@ class ClusterInstallation:
             code="ServiceNotFound",
         )
 
+    def _find_services(self) -> Sequence[Object]:
+        services = self._list_services()
+        if not services and not self.addresses:
+            raise self._not_installed()
+        return services
+
     def _list_services(self) -> Sequence[Object]:
         try:
             return self.api.list(SERVICE, self.namespace, selector=SELECTOR)
@@ -388,4 +396,44 @@ class ClusterInstallation:
         return ClusterError(
             f"Sluice is not installed in {self.place}; {advice or 'check -n and --context'}",
             code="NotInstalled",
+        )
+
+
+class _DirectInstallation(ClusterInstallation):
+    """The installation as the console's Pod reaches it: by URL, with the Pod's own credentials."""
+
+    @override
+    def open_ledger(self, role: str, local_port: int = 0) -> str:
+        url = self._backends.ledger  # a database URL would bypass the scopes of the token
+        return self._require("ledger", url if url.startswith(("http://", "https://")) else "")
+
+    @override
+    def open_registry(self, local_port: int = 0) -> str:
+        return self._require("model registry", self._backends.registry)
+
+    @override
+    def open_store(self) -> None:
+        """Do nothing, because the Pod's environment has the store's address and keys."""
+
+    @override
+    def open_feature_store(self) -> str:
+        return self._require("online store", self._backends.feature_stores.get(self.namespace, ""))
+
+    @override
+    def _find_services(self) -> Sequence[Object]:
+        return ()
+
+    @property
+    def _backends(self) -> Backends:
+        assert self._target.backends is not None
+        return self._target.backends
+
+    def _require(self, component: str, url: str) -> str:
+        served = self._backends.namespaces
+        if url and (not served or self.namespace in served):
+            return url
+        raise ClusterError(
+            f"this console is not connected to the {component} of {self.place}; if there is one,"
+            f" run `sluice console -n {self.namespace}` on your machine",
+            code="ComponentNotInstalled",
         )

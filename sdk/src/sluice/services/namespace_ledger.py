@@ -1,0 +1,67 @@
+"""A ledger client for a server that reads on behalf of users, with a token of its own."""
+
+import copy
+from functools import cache, partial
+from pathlib import Path
+from typing import Self
+
+from sluice_ledger.audit import AuditKind, AuditPage, AuditQuery
+from sluice_ledger.audit.records import LogPage
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.http_client import HttpLedger
+from typing_extensions import override
+
+
+def open_namespace_ledger(url: str, token_file: Path, namespace: str) -> HttpLedger:
+    """Return a view of one namespace. All views share their connections, which stay open."""
+    return _connect(url, token_file).restrict(namespace)
+
+
+class _NamespaceLedger(HttpLedger):
+    """Stays in one namespace, like a token that is limited to it."""
+
+    def restrict(self, namespace: str) -> Self:
+        return super().in_namespace(namespace)
+
+    @override
+    def in_namespace(self, namespace: str) -> Self:
+        if namespace != self._namespace:
+            raise self._build_refusal()
+        return copy.copy(self)
+
+    @override
+    def read_audit(self, query: AuditQuery, cursor: int = 0) -> AuditPage:
+        if tuple(query.kinds) == (AuditKind.RESTORE,):  # a restore loses entries of every namespace
+            return HttpLedger.read_audit(self.restrict(""), query, cursor)
+        return super().read_audit(query, cursor)
+
+    @override
+    def export_audit(self, cursor: int = 0) -> LogPage:
+        raise self._build_refusal()
+
+    @override
+    def close(self) -> None:
+        """Leave the shared connections open."""
+
+    def _build_refusal(self) -> LedgerError:
+        return LedgerError(
+            f"the console reads only the records of namespace {self._namespace}; use `sluice audit`"
+            " with the ledger's audit-token to read the whole log",
+            code="NamespaceForbidden",
+        )
+
+
+@cache
+def _connect(url: str, token_file: Path) -> _NamespaceLedger:
+    return _NamespaceLedger(url, partial(_read_token, token_file))
+
+
+def _read_token(file: Path) -> str:
+    try:
+        return file.read_text().strip()
+    except FileNotFoundError:
+        raise LedgerError(
+            "the console has no ledger token; add one to the Secret that the Helm value"
+            " console.ledgerToken names",
+            code="LedgerTokenNotFound",
+        ) from None
