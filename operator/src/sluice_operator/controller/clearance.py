@@ -20,6 +20,7 @@ from sluice_operator.controller.clearance_status import (
     build_approved_condition,
     build_governance_status,
     build_stable_status,
+    complete_releases,
     find_release,
     list_refusals,
     record_release,
@@ -146,6 +147,7 @@ class Clearances:
         if not policies:
             return Governed()
         known = known or GovernanceStatus()
+        released = complete_releases(known, status)
         approvals = self.list_decisions(key, known)
         assessor = _Assessor(
             key=key,
@@ -154,14 +156,14 @@ class Clearances:
             policies=policies,
             approvals=approvals,
             ledger=self._read_retention(key, policies, spec),
-            released=known.released,
+            released=released,
             read_evidence=lambda digest, replaces: self._objects.verify(
                 key[0], digest, policies, now, replaces=replaces
             ),
             policy_digest=compute_policy_digest(spec),
         )
         wanted, stable = build_revision(status.deployment, spec), status.stable
-        served = replace(assessor, approvals=_add_released(key[1], approvals, known.released))
+        served = replace(assessor, approvals=_add_released(key[1], approvals, released))
         serving = served.assess_served(stable, is_desired=stable == wanted) if stable else None
         if serving and stable == wanted:
             desired = serving
@@ -171,14 +173,14 @@ class Clearances:
             desired = replace(assessor, ledger=ledger).assess_new(
                 wanted.digest, replaces=stable is not None and stable.digest != wanted.digest
             )
-        shown = build_stable_status(serving, known.released) if serving else None
+        shown = build_stable_status(serving, released) if serving else None
         return Governed(
             clearance=desired,
             barred=tuple(_list_barred(served, status)),
             status=build_governance_status(desired).model_copy(
                 update={
                     "stable": shown,
-                    "released": record_release(known.released, serving, served.approvals, status),
+                    "released": record_release(released, serving, served.approvals, status),
                     "refusals": list_refusals(approvals, wanted.digest),
                 }
             ),

@@ -94,6 +94,28 @@ def find_release(released: Sequence[ReleaseStatus], clearance: Clearance) -> Rel
     return next((one for one in own if _RANKS.get(one.risk_class, -1) >= rank), None)
 
 
+def complete_releases(known: GovernanceStatus, status: Status) -> tuple[ReleaseStatus, ...]:
+    """Return the releases, including a model that was promoted since the last assessment.
+
+    A pass assesses before it decides, so the status of a promotion still describes the candidate.
+    A backup or a restart can capture that status.
+    """
+    is_promoted = status.stable is not None and status.stable.digest == known.digest != ""
+    is_waived = not all(one.met for one in known.requirements)
+    if not is_promoted or (known.stable and known.stable.digest == known.digest):
+        return known.released
+    if is_waived and not known.override:
+        return known.released
+    release = ReleaseStatus(
+        digest=known.digest,
+        risk_class=known.risk_class,
+        override=is_waived,
+        approvals=tuple(filter(None, (*known.approvers, known.override)))[:MAX_RELEASE_APPROVALS],
+    )
+    is_recorded = any(one.digest == known.digest for one in known.released)
+    return known.released if is_recorded else (*known.released, release)
+
+
 def record_release(
     released: Sequence[ReleaseStatus],
     stable: Clearance | None,

@@ -236,9 +236,9 @@ def test_an_expired_approval_of_stable_is_reported_on_time_and_changes_no_traffi
     assert world.status["traffic"]["epoch"] == epoch
 
 
-def lose_approvals(world: GovernedWorld) -> None:
+def lose_approvals(world: GovernedWorld, after: float = 5) -> None:
     """Leave what a restore leaves: the status, and no ModelApproval."""
-    world.run(5)  # until the status is written
+    world.run(after)  # until the status is written
     for one in world.memory.list(MODEL_APPROVAL):
         world.memory.delete(MODEL_APPROVAL, NAMESPACE, one["metadata"]["name"])
     world.start()
@@ -265,6 +265,20 @@ def test_stable_stays_approved_without_the_objects_until_an_approval_ends(world,
     world.until(lambda: world.governance["stable"]["state"] == "Lapsed", within=10)
     lose_approvals(world)
     assert world.governance["stable"]["state"] == "Lapsed"
+
+
+@pytest.mark.parametrize("state", ["Approved", "Overridden"])
+def test_a_backup_at_the_moment_of_a_promotion_keeps_the_model_cleared(world, state) -> None:
+    world.deploy("v2")
+    if state == "Approved":
+        world.approve("v2")
+    else:
+        world.decide("v2", OWNER, None, "Override", expires=later(world, 600))
+    world.until(lambda: world.stable == "v2")
+    assert world.governance["stable"]["digest"] == digest_of("v1")
+    lose_approvals(world, after=0)
+    stable = world.governance["stable"]
+    assert (stable["digest"], stable["state"]) == (digest_of("v2"), state)
 
 
 def test_an_earlier_stable_returns_as_approved_without_the_objects(world) -> None:
