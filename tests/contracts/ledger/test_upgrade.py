@@ -6,6 +6,7 @@ from importlib.resources import files
 
 import psycopg
 import pytest
+from sluice_ledger.batch import sha256_digest
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import (
     CohortOutcomes,
@@ -17,7 +18,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
 )
 from sluice_ledger.ticks import to_tick
-from support.ledger.audit import build_event
+from support.ledger.audit import build_event, list_ids
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.world import Hands, shared_postgres
 
@@ -270,6 +271,29 @@ def test_a_version_8_database_keeps_its_records_and_gains_the_later_tables(old, 
         assert ledger.last_arrival() == 210
         assert ledger.append_served([served("r1")]) == 1
         assert ledger.append_audit([build_event(0)]) == 1
+
+
+@pytest.mark.parametrize("version", [3, 6])
+def test_a_released_version_keeps_its_erasures_and_gains_an_audit_log(old, clock, version):
+    """These versions linked requests to the unkeyed digest of a subject."""
+    day = datetime.now(UTC).date()
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for later in range(2, version + 1):
+            raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+        for subject, request in (("ann", "r1"), ("ann", "r40"), ("bob", "r2")):
+            link = day, sha256_digest(subject), request
+            raw.execute("INSERT INTO subject VALUES (%s, %s, %s)", link)
+        raw.execute("INSERT INTO erased VALUES (%s, %s)", (sha256_digest("gone"), day))
+    with PostgresLedger(old, clock=clock) as ledger:
+        counts = ledger.erase_subjects(["ann"]).counts
+        assert counts == {"requests": 2, "predictions": 4, "labels": 1, "events": 2}
+        ledger.append_predictions([answered("gone", row=3), answered("r1")])
+        kept = {one.request_id for one in ledger.read_predictions("churn", 0).predictions}
+        assert kept == {f"r{minute}" for minute in range(60)} - {"r1", "r40"}
+        assert [one in ledger.read_erasures() for one in ("ann", "bob")] == [True, False]
+        ledger.append_audit([build_event(0)])
+        assert list_ids(ledger) == ["e0"]
 
 
 def test_a_version_9_database_finds_the_requests_of_indexed_and_earlier_days(old, clock):

@@ -9,6 +9,7 @@ from itertools import product
 from pathlib import Path
 
 import pytest
+from sluice_ledger.batch import digest_user
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import (
@@ -265,8 +266,18 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
     assert len(saved["results"]) > 1
 
 
-@pytest.mark.parametrize("file", ["old", "fifth"])
+@pytest.mark.parametrize("file", ["old", "second", "fifth"])
 def test_an_earlier_version_starts_an_empty_audit_log(request, file):
     with SqliteLedger(request.getfixturevalue(file)) as ledger:
         ledger.append_audit([build_event(0)])
         assert list_ids(ledger) == ["e0"]
+
+
+@pytest.mark.parametrize("file", ["second", "fifth"])
+def test_an_erasure_removes_the_earlier_records_of_a_request_that_gets_a_subject(request, file):
+    with SqliteLedger(request.getfixturevalue(file)) as ledger:
+        ledger.append_predictions([answered("r0", "c", subject=digest_user("ann"))])
+        counts = ledger.erase_subjects(["ann"]).counts
+        assert (counts["predictions"], counts["labels"]) == (3, 1)
+        kept = [one.request_id for one in ledger.read_predictions("churn", 0).predictions]
+        assert sorted(kept) == ["r1", "r1", "r2", "r2", "r3", "r3"]
