@@ -6,7 +6,14 @@ from typing import Any
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.rollout_view import ROLES, RolloutView, describe_model, name_models
+from sluice.services.rollout_view import (
+    ROLES,
+    RolloutView,
+    describe_model,
+    get_desired_weight,
+    list_notes,
+    name_models,
+)
 
 from sluice_cli.output import TitledPanel
 
@@ -21,18 +28,6 @@ _PHASE_STYLES = {
     "Stopped": "bold yellow",
     "Paused": "bold yellow",
 }
-_NOTES = {
-    "QualityJudged": "quality",
-    "Compatible": "compatibility",
-    "FeaturesVerified": "features",
-    "UsersCounted": "users",
-    "FollowingAlias": "registry",
-    "RegistryUpdated": "registry",
-    "MonitorOk": "monitor",
-    "AccessEnforced": "access",
-    "NotificationsDelivered": "notifications",
-}
-"""The conditions that are shown on their own line, with that line's label."""
 _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "yellow"}
 
 
@@ -50,12 +45,8 @@ def render_rollout(view: RolloutView) -> RenderableType:
     if view["error"]:
         body.append(Text(f"engine: {view['error']}", style="red"))
     body += (
-        Text(f"{_NOTES[one['type']]}: {one['message']}", style="" if one["status"] else "yellow")
-        for one in view["conditions"]
-        if one["type"] in _NOTES
-        and one["message"] not in view["message"]
-        and one["reason"] not in {"Compatible", "NothingPending", "Sending"}
-        and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
+        Text(f"{label}: {one['message']}", style="" if one["status"] else "yellow")
+        for label, one in list_notes(view)
     )
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 
@@ -85,22 +76,12 @@ def _traffic_table(view: RolloutView) -> Table:
             name,
             Text(describe_model(view, name), overflow="fold"),
             role,
-            f"{_desired_weight(view, role)}%",
+            f"{get_desired_weight(view, role)}%",
             weight,
             f"{mirror}%" if mirror else "",
             Text("yes", "green") if name in view["ready"] else Text("no", "red"),
         )
     return table
-
-
-def _desired_weight(view: RolloutView, role: str) -> int:
-    match role:
-        case "candidate":
-            return int(view["weight"])
-        case "stable":
-            return 100 - int(view["weight"])
-        case _:
-            return 0
 
 
 def _render_gates(view: RolloutView) -> RenderableType:

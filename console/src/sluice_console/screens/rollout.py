@@ -1,5 +1,142 @@
-"""The rollout screen."""
+"""The rollout screen, the explanation of a decision, and the confirmation of an action."""
 
-from fastapi import APIRouter
+from dataclasses import asdict
+from datetime import datetime
+from functools import partial
+from http import HTTPStatus
+from typing import Annotated
 
-router = APIRouter()
+from fastapi import APIRouter, Depends, Response
+from sluice.services.access import VIEW_DEPLOYMENTS
+from sluice.services.rollout_actions import ActionResult
+from sluice.services.rollout_page.offers import (
+    COMMANDS,
+    MAX_REASON,
+    Binding,
+    InvalidReasonError,
+    Offer,
+    StaleActionError,
+    find_offer,
+    submit_offer,
+)
+from sluice.services.rollout_page.page import read_attempt, read_rollout_page
+from sluice.services.rollout_page.record import explain_moment
+from sluice_ui.formats import to_datetime
+
+from sluice_console.problems import RefusalError
+from sluice_console.rendering import build_link
+from sluice_console.visit import CurrentVisit, Tone, Visit
+
+router = APIRouter(prefix="/deployments/{namespace}/{name}")
+
+
+@router.get("")
+def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 0) -> Response:
+    """Show the current attempt, or an earlier one."""
+    target = visit.require(VIEW_DEPLOYMENTS, namespace, name)
+    page = read_rollout_page(target, name, attempt)
+    return visit.render(
+        "console/rollout.html",
+        namespace=namespace,
+        name=name,
+        target=target,
+        page=page,
+        denials={one.key: _find_denial(visit, namespace, name, one.key) for one in page.offers},
+        link_action=partial(_link_action, namespace, name),
+    )
+
+
+@router.get("/decision")
+def show_decision(
+    visit: CurrentVisit, namespace: str, name: str, attempt: int, at: datetime
+) -> Response:
+    """Replay and explain the decisions at one moment."""
+    target, at = visit.require(VIEW_DEPLOYMENTS, namespace, name), to_datetime(at)
+    record = read_attempt(target, name, attempt)
+    return visit.render(
+        "console/rollout_decision.html",
+        namespace=namespace,
+        name=name,
+        target=target,
+        record=record,
+        at=at,
+        explanations=explain_moment(record, at),
+    )
+
+
+def _read_binding(
+    key: str, revision: str, attempt: int | None = None, step: int | None = None
+) -> Binding:
+    if key not in COMMANDS:
+        raise RefusalError(
+            HTTPStatus.NOT_FOUND, f"There is no such action. Use one of {', '.join(COMMANDS)}."
+        )
+    return Binding(revision=revision, attempt=attempt, step=step)
+
+
+Seen = Annotated[Binding, Depends(_read_binding)]
+
+
+@router.get("/actions/{key}")
+def confirm_action(
+    visit: CurrentVisit, namespace: str, name: str, key: str, seen: Seen
+) -> Response:
+    """Show what an action will do."""
+    return _render_confirmation(visit, namespace, name, key, seen, "")
+
+
+@router.post("/actions/{key}")
+def submit_action(visit: CurrentVisit, namespace: str, name: str, key: str, seen: Seen) -> Response:
+    """Submit an action, unless the deployment has changed since the user saw it."""
+    for right in (VIEW_DEPLOYMENTS, *COMMANDS[key].rights):
+        target = visit.require(right, namespace, name)
+    token, reason = visit.form.get("token", ""), visit.form.get("reason", "").strip()
+    try:
+        result = submit_offer(target, name, key, seen, token=token, reason=reason)
+    except (StaleActionError, InvalidReasonError) as error:
+        return _render_confirmation(visit, namespace, name, key, seen, error)
+    return visit.redirect(build_link("deployments", namespace, name), *_describe_result(result))
+
+
+def _render_confirmation(  # noqa: PLR0913, PLR0917 - the parts of the address
+    visit: Visit, namespace: str, name: str, key: str, seen: Binding, error: Exception | str
+) -> Response:
+    target, offer = visit.require(VIEW_DEPLOYMENTS, namespace, name), None
+    status = HTTPStatus.BAD_REQUEST if error else HTTPStatus.OK
+    try:
+        offer = None if isinstance(error, StaleActionError) else find_offer(target, name, key, seen)
+    except StaleActionError as stale:
+        error = stale
+    return visit.render(
+        "console/rollout_action.html",
+        status=status if offer else HTTPStatus.CONFLICT,
+        namespace=namespace,
+        name=name,
+        target=target,
+        offer=offer,
+        error=str(error),
+        token=visit.form.get("token", ""),
+        reason=visit.form.get("reason", ""),
+        max_reason=MAX_REASON,
+        denial=_find_denial(visit, namespace, name, key),
+        link_action=partial(_link_action, namespace, name),
+    )
+
+
+def _find_denial(visit: Visit, namespace: str, name: str, key: str) -> str:
+    denials = (visit.access.find_denial(right, namespace, name) for right in COMMANDS[key].rights)
+    return next(filter(None, denials), "")
+
+
+def _link_action(namespace: str, name: str, offer: Offer) -> str:
+    return build_link("deployments", namespace, name, "actions", offer.key, **asdict(offer.binding))
+
+
+def _describe_result(result: ActionResult) -> tuple[Tone, str]:
+    repeated = f" {result.first_by} had already requested this." if result.first_by else ""
+    warning = f" Note: {result.warning}." if result.warning else ""
+    if result.state == "ignored":
+        return "warn", f"Nothing was changed: {result.warning}.{repeated}"
+    if result.state == "pending":
+        return "warn", f"Requested {result.summary}.{warning}{repeated}"
+    return "warn" if warning else "good", f"Done: {result.summary}.{warning}{repeated}"

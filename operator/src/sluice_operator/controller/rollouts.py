@@ -7,7 +7,7 @@ from uuid import uuid4
 
 from sluice_core.api.load import parse
 from sluice_core.api.rolloutaction import ActionStatus
-from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
 from sluice_core.types import Action, ActionVerb
 from sluice_kube.interface import KubernetesApi
@@ -24,10 +24,20 @@ from sluice_kube.resources import (
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.pending_actions import parse_action
-from sluice_operator.controller.restore import restore_state
+from sluice_operator.controller.restore import parse_status, restore_state
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, replay_entries
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
+
+
+def choose_revision(status: Status, spec: Spec | None, verb: ActionVerb) -> str:
+    """Return the revision that an action would target, or "" if none is running."""
+    if verb is ActionVerb.RETRY and status.rejected:
+        wanted = build_revision(status.deployment, spec).name if spec else ""
+        return wanted if wanted in status.rejected else status.rejected[-1]
+    judged = status.judged_revision or status.candidate or status.stable
+    revision = status.stable if verb is ActionVerb.UNDO else judged
+    return revision.name if revision else ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,13 +94,9 @@ class Rollouts:
         Raises:
             SpecError: No revision is running yet.
         """
-        status = self.status(name)
-        judged = status.judged_revision or status.candidate or status.stable
-        revision = status.stable if verb is ActionVerb.UNDO else judged
-        named = revision.name if revision else ""
-        if verb is ActionVerb.RETRY and status.rejected:
-            wanted = build_revision(name, parse(document_of(self.find(name))).spec).name
-            named = wanted if wanted in status.rejected else status.rejected[-1]
+        status = parse_status(self.find(name))
+        spec = self.wanted(name).spec if verb is ActionVerb.RETRY and status.rejected else None
+        named = choose_revision(status, spec, verb)
         if not named:
             raise SpecError(
                 f"{name}: no revision is running yet, so there is nothing to {verb.lower()}",
@@ -98,8 +104,14 @@ class Rollouts:
             )
         return named
 
-    def ask(self, name: str, verb: ActionVerb, revision: str, reason: str, by: str) -> Action:
-        """Create a RolloutAction. It is executed only if the revision is still present."""
+    def ask(  # noqa: PLR0913 - the fields of the action
+        self, name: str, verb: ActionVerb, revision: str, reason: str, by: str, *, key: str = ""
+    ) -> Action:
+        """Create a RolloutAction. It is executed only if the revision is still present.
+
+        Raises:
+            AlreadyExistsError: An action with the name `key` exists. The default name is random.
+        """
         spec = {
             "target": name,
             "revision": revision,
@@ -107,7 +119,7 @@ class Rollouts:
             "by": by,
             "reason": reason,
         }
-        metadata = {"name": f"{name}-{uuid4().hex[:10]}", "namespace": self.namespace}
+        metadata = {"name": key or f"{name}-{uuid4().hex[:10]}", "namespace": self.namespace}
         document = {"apiVersion": ROLLOUT_ACTION.api_version, "kind": ROLLOUT_ACTION.kind}
         body = {**document, "metadata": metadata, "spec": spec}
         return parse_action(self.cluster.create(ROLLOUT_ACTION, body))

@@ -255,10 +255,10 @@ class Home:
         """
         return self.rollouts.status(name)
 
-    def ask(self, name: str, verb: ActionVerb, revision: str, reason: str) -> Action:
+    def ask(self, name: str, verb: ActionVerb, revision: str, reason: str, key: str = "") -> Action:
         """Submit an action, which the controller executes in its next pass."""
         self.create()
-        asked = self.rollouts.ask(name, verb, revision, reason, find_user())
+        asked = self.rollouts.ask(name, verb, revision, reason, find_user(), key=key)
         answered = [body for body in self.rollouts.actions(name) if body.get("status")]
         for old in answered[:-MAX_FINISHED_ACTIONS]:
             self.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(old))

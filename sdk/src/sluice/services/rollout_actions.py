@@ -2,15 +2,17 @@
 
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Action, ActionVerb, Revision
-from sluice_kube.errors import ClusterError, SluiceError
+from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
+from sluice_kube.resources import ROLLOUT_ACTION
 from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.lock import lock_owner_pid
@@ -18,7 +20,7 @@ from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
 from sluice.services.home import open_home
-from sluice.services.rollouts import open_cluster
+from sluice.services.rollouts import open_cluster, open_rollouts
 from sluice.services.target import Target, format_hint
 
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
@@ -47,6 +49,8 @@ class ActionResult:
     """The action with its effect so far. It is empty if the action was ignored."""
     warning: str = ""
     """Why the action was ignored or is pending, or a risk of a completed one."""
+    first_by: str = ""
+    """The user who had already requested the same action, if this request repeats it."""
 
 
 def request_action(  # noqa: PLR0913 - two are keyword-only
@@ -60,25 +64,45 @@ def request_action(  # noqa: PLR0913 - two are keyword-only
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
     """
-
-    def choose_revision(rollouts: Rollouts) -> str:
-        # Read first: if stable changes before the check, the controller ignores the action.
-        chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
-        if verb == ActionVerb.UNDO and not force:
-            reject_repeated_undo(target, parse_status(rollouts.find(name)))
-        return chosen
-
+    shared = target
     if target.is_cluster:
-        cluster, rollouts = open_cluster(target)
-        chosen = choose_revision(rollouts)
-        asked = rollouts.ask(name, ActionVerb(verb), chosen, reason, cluster.whoami())
-        return wait_for_result(target, rollouts, name, asked)
-    home = open_home(target.home)
-    asked = home.ask(name, ActionVerb(verb), choose_revision(home.rollouts), reason)
-    if lock_owner_pid(home) is None:
+        from sluice.services.access import share_login  # noqa: PLC0415 - slow to import
+
+        shared = share_login(target)
+    rollouts = open_rollouts(shared)
+    # Read first: if stable changes before the check, the controller ignores the action.
+    chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
+    if verb == ActionVerb.UNDO and not force:
+        reject_repeated_undo(target, parse_status(rollouts.find(name)))
+    return submit_action(shared, name, ActionVerb(verb), chosen, reason)
+
+
+def submit_action(  # noqa: PLR0913 - the fields of the action
+    target: Target, name: str, verb: ActionVerb, revision: str, reason: str, *, key: str = ""
+) -> ActionResult:
+    """Create a RolloutAction and return its result.
+
+    If an action with the name `key` exists, return the result of that one instead.
+    """
+    rollouts, first = open_rollouts(target), None
+    try:
+        if target.is_cluster:
+            by = open_cluster(target)[0].whoami()
+            asked = rollouts.ask(name, verb, revision, reason, by, key=key)
+        else:
+            asked = open_home(target.home).ask(name, verb, revision, reason, key)
+    except AlreadyExistsError:
+        first = rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, key)
+        if first is None:
+            raise
+        asked = parse_action(first)
+    is_answered = first is not None and bool(first.get("status"))
+    if target.is_cluster or is_answered or lock_owner_pid(open_home(target.home)) is not None:
+        result = wait_for_result(target, rollouts, name, asked)
+    else:
         why = "Sluice is not running; the action takes effect after `sluice up`"
-        return _build_pending(name, asked, why)
-    return wait_for_result(target, home.rollouts, name, asked)
+        result = _build_pending(name, asked, why)
+    return result if first is None else replace(result, first_by=asked.by)
 
 
 def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action) -> ActionResult:

@@ -14,6 +14,18 @@ from sluice_operator.registry.uri import parse_version
 RolloutView = dict[str, Any]
 """What `sluice rollout get -o json` prints."""
 _NO_STABLE = "NoStableRevision"
+_NOTES = {
+    "QualityJudged": "quality",
+    "Compatible": "compatibility",
+    "FeaturesVerified": "features",
+    "UsersCounted": "users",
+    "FollowingAlias": "registry",
+    "RegistryUpdated": "registry",
+    "MonitorOk": "monitor",
+    "AccessEnforced": "access",
+    "NotificationsDelivered": "notifications",
+}
+"""The conditions that are shown on their own line, with that line's label."""
 
 
 def build_view(body: Object) -> RolloutView:
@@ -175,3 +187,20 @@ def describe_model(view: RolloutView, revision: str) -> str:
     """Return the registry URI of a running revision, or else the name of its model."""
     uri = view["models"][revision]
     return str(uri if parse_version(uri) else view["modelNames"][revision])
+
+
+def get_desired_weight(view: RolloutView, role: str) -> int:
+    """Return the percentage of requests that the revision in a role should serve."""
+    return int({"candidate": view["weight"], "stable": 100 - view["weight"]}.get(role, 0))
+
+
+def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
+    """Return the conditions that add to the status message, each with a label."""
+    return [
+        (_NOTES[one["type"]], one)
+        for one in view["conditions"]
+        if one["type"] in _NOTES
+        and one["message"] not in view["message"]
+        and one["reason"] not in {"Compatible", "NothingPending", "Sending"}
+        and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
+    ]

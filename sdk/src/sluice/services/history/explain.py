@@ -96,11 +96,12 @@ def decisions_to_dict(
         "attempt": record.attempt,
         "outcome": asdict(find_outcome(record.replay, record.attempt)),
         "notes": list(record.notes),
-        "decisions": [_decision_to_dict(record, one) for one in decisions],
+        "decisions": [explain_decision(record, one) for one in decisions],
     }
 
 
-def _decision_to_dict(record: ReplayedAttempt, decision: NumberedDecision) -> dict[str, Any]:
+def explain_decision(record: ReplayedAttempt, decision: NumberedDecision) -> dict[str, Any]:
+    """Return one decision with its rule, its gates and what would have changed it."""
     replayed, rule = decision.replayed, find_deciding_rule(decision.replayed)
     status = replayed.decision.status
     return {

@@ -24,7 +24,7 @@ from sluice_operator.rollout.status import GateState, Status
 
 from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_harm
 
-_ENDINGS = {
+ENDINGS: dict[str, str] = {
     Outcome.ROLLED_BACK: "was rolled back",
     Outcome.UNDONE: "was rolled back after its promotion",
     Outcome.SUPERSEDED: "was superseded",
@@ -64,7 +64,7 @@ def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOut
     elif ended.outcome is not Outcome.PROMOTED:
         gate = find_harmful_gate(spec, status) if get_code(ended.cause) == "GateHarm" else None
         reason = _describe_harm(gate, status) if gate else ended.cause
-        sentence = f"{candidate} {_ENDINGS[ended.outcome]} and {stable} stays: {reason}"
+        sentence = f"{candidate} {ENDINGS[ended.outcome]} and {stable} stays: {reason}"
     elif stable:
         gate, reason = _describe_promotion(spec, status, replay)
         sentence = f"{candidate} was promoted and replaced {stable}: {reason}"

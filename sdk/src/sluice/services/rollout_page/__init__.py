@@ -1,0 +1,1 @@
+"""What the rollout screen and the rollout reports show: status, steps, gates and decisions."""

@@ -1,0 +1,158 @@
+"""The sentence at the top of a rollout: what is serving, and what the rollout is waiting for."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sluice_core.phase import Phase
+from sluice_core.text import hide_passwords
+from sluice_core.types import Revision
+from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_operator.message import get_code
+from sluice_operator.rollout.status import Status
+
+from sluice.services.history.outcome import ENDINGS
+from sluice.services.rollout_page.record import AttemptRecord
+from sluice.services.rollout_page.tiles import GateTile
+from sluice.services.rollout_view import RolloutView, name_models
+from sluice.services.rollouts import PENDING_MESSAGE, STOPPED, is_rejected
+
+FAILURES: Final = frozenset({"RolledBack", "Undone"})
+"""The outcomes that reject a model."""
+
+
+@dataclass(frozen=True, slots=True)
+class Headline:
+    """A conclusion, with the sentences that explain it."""
+
+    tone: str
+    title: str
+    details: Sequence[str] = ()
+
+    @property
+    def has_statistics(self) -> bool:
+        """Whether the last detail only gives the statistics behind a rollback."""
+        return self.tone == "bad" and len(self.details) > 1
+
+
+def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headline:
+    """Describe how an attempt ended."""
+    outcome = record.ending.get("outcome", "")
+    model, stable = (record.models.get(one, one) for one in (record.candidate, record.stable))
+    if not outcome:
+        return Headline("unknown", f"Attempt {record.number} has no recorded outcome.")
+    if outcome == "Promoted":
+        replaced = f"and replaced {stable}" if stable else "as the first model"
+        reports = [one.message for one in record.decisions if one.reason == "Promoted"]
+        details = [_capitalize(one.partition("; ")[2]) for one in reports]
+        return Headline("good", f"{model} was promoted {replaced}.", details)
+    cause = _explain_cause(add_model_names(record.ending["cause"], record.models), tiles)
+    tone = "bad" if outcome in FAILURES else "plain"
+    return Headline(tone, f"{model} {ENDINGS.get(outcome, 'ended')}.", cause)
+
+
+def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> list[str]:
+    """Return the cause of a rollback. For a gate, the plain finding precedes the statistics."""
+    found = [
+        f"Gate {one.status['name']} proved harm. {one.sentence}"
+        for one in tiles
+        if one.is_deciding and cause.startswith(f"Gate {one.status['name']}:")
+    ]
+    return [*found, hide_passwords(cause)]
+
+
+def _capitalize(text: str) -> str:
+    return text[:1].upper() + text[1:]
+
+
+def describe_status(
+    view: RolloutView, status: Status, record: AttemptRecord, tiles: Sequence[GateTile]
+) -> Headline:
+    """Describe the current state of a deployment. `view` has the phase that users see."""
+    message = name_models(view, view["message"])
+    if view["phase"] == STOPPED:
+        details = [
+            "Run `sluice up` to start it. The rest of this page shows the last saved status."
+        ]
+        return Headline("bad", "Sluice is not running, so no requests are served.", details)
+    if view["message"] == PENDING_MESSAGE:
+        stalled = [c["message"] for c in view.get("conditions", ()) if _is_stalled(c)]
+        earlier = ["The rest of this page shows the status before it."] if status.attempt else []
+        return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
+    stable = _name(view, status.stable)
+    if view["outage"] and status.phase is not Phase.TERMINATING:
+        return Headline("bad", f"The stable model {stable} is not serving requests.", [message])
+    if status.waiting is not None:
+        held = name_model(status.waiting.revision)
+        state = "was rejected by an approver" if is_rejected(view) else "is waiting for approval"
+        unmet = [_capitalize(one["message"]) for one in view["governance"]["unmet"]]
+        return Headline("warn", f"{held} {state}. {_describe_traffic(view, status)}", unmet)
+    if status.on_trial:
+        return _describe_trial(view, status, message)
+    return _describe_other(view, status, describe_ending(record, tiles), tiles)
+
+
+def _is_stalled(condition: dict[str, str]) -> bool:
+    return condition["type"] == "Stalled" and bool(condition["status"])
+
+
+def _describe_trial(view: RolloutView, status: Status, message: str) -> Headline:
+    model, tone = _name(view, status.candidate), "active"
+    if status.pause is not None or get_code(status.message) == "Suspended":
+        tone, title = "warn", f"The rollout of {model} is paused."
+    elif get_code(status.message) == "WaitingForApproval":
+        tone, title = "warn", f"{model} is waiting for you to approve the next step."
+    elif status.going_back:
+        title = f"Going back to {model}."
+    elif status.phase is Phase.PREPARING:
+        title = f"{model} is starting."
+    else:
+        title = (
+            f"{model} is being {'promoted' if status.phase is Phase.PROMOTING else 'rolled out'}."
+        )
+    tone = "warn" if view["error"] or status.blind_since else tone
+    return Headline(tone, f"{title} {_describe_traffic(view, status)}", [message])
+
+
+def _describe_other(
+    view: RolloutView, status: Status, ending: Headline, tiles: Sequence[GateTile]
+) -> Headline:
+    message, traffic = name_models(view, view["message"]), _describe_traffic(view, status)
+    candidate = _name(view, status.candidate)
+    if status.retreat is not None and status.phase is Phase.ROLLING_BACK:
+        cause = _explain_cause(name_models(view, status.retreat.cause), tiles)
+        return Headline("bad", f"{candidate} is being rolled back. {traffic}", cause)
+    was_removed = bool(status.history) and status.history[-1].outcome.value != "Promoted"
+    if was_removed and status.phase in {Phase.ROLLED_BACK, Phase.HEALTHY}:
+        if status.phase is Phase.HEALTHY:
+            return Headline("good", traffic, [" ".join((ending.title, *ending.details[:1]))])
+        return Headline("bad", f"{ending.title} {traffic}", ending.details)
+    tone, title = {
+        Phase.HEALTHY: ("good", f"{traffic} No rollout is in progress."),
+        Phase.BAKING: ("active", f"{_name(view, status.stable)} was promoted. {traffic}"),
+        Phase.ROLLED_BACK: ("bad", f"The model in the spec was rolled back. {traffic}"),
+        Phase.INITIALIZING: ("active", f"The first model, {candidate}, is starting."),
+        Phase.FAILED: ("bad", f"{candidate} failed to start. {traffic}"),
+        Phase.TERMINATING: ("plain", "The deployment is being deleted."),
+    }.get(status.phase, ("unknown", traffic))
+    is_plain = status.phase is Phase.HEALTHY and view["message"] == status.message
+    return Headline(tone, title, [] if is_plain else [message])
+
+
+def _describe_traffic(view: RolloutView, status: Status) -> str:
+    """Describe the traffic that the router reports, which may differ from the desired traffic."""
+    if status.stable is None:
+        return "No model is serving."
+    if view["observed"] is None:
+        return "The current traffic split is unknown."
+    weights, names = view["observed"]["weights"], view["modelNames"]
+    if not weights:
+        return "No model is serving."
+    if len(weights) == 1:
+        return f"{names.get(*weights, *weights)} serves all requests."
+    shares = [f"{names.get(name, name)} serves {weight}%" for name, weight in weights.items()]
+    return f"{' and '.join(shares)} of the requests."
+
+
+def _name(view: RolloutView, revision: Revision | None) -> str:
+    return str(view["modelNames"].get(revision.name, revision.name)) if revision else ""

@@ -1,0 +1,281 @@
+"""Lists the rollout actions that apply now, and submits one for the state that a user saw."""
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import SpecError
+from sluice_core.phase import Phase
+from sluice_core.types import Action, ActionVerb, Observation, Revision
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, Object, name_of
+from sluice_operator.controller.desired_spec import document_of
+from sluice_operator.controller.model_names import name_model, name_models
+from sluice_operator.controller.restore import parse_status
+from sluice_operator.controller.rollouts import Rollouts, choose_revision
+from sluice_operator.rollout.rules.actions import apply_user_action, find_previous_stable
+from sluice_operator.rollout.status import PauseReason, Status
+
+from sluice.services.access import Right
+from sluice.services.rollout_actions import ActionResult, reject_repeated_undo, submit_action
+from sluice.services.rollout_page.steps import describe_step
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
+
+MAX_REASON: Final = 1024
+"""The limit of a RolloutAction's `spec.reason`."""
+REQUEST_ACTIONS: Final = Right(verb="create", kind=ROLLOUT_ACTION, role="sluice-releaser")
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """An action, as the CLI and the console name it."""
+
+    verb: ActionVerb
+    label: str
+    words: tuple[str, ...]
+    """The subcommand of `sluice rollout`, and its options."""
+
+    @property
+    def rights(self) -> tuple[Right, ...]:
+        """The permissions that the API server requires."""
+        own = Right(verb=self.verb.lower(), kind=MODEL_DEPLOYMENT, role=REQUEST_ACTIONS.role)
+        return own, REQUEST_ACTIONS
+
+
+COMMANDS: Final = {
+    "promote": Command(ActionVerb.PROMOTE, "Approve step", ("promote",)),
+    "resume": Command(ActionVerb.RESUME, "Resume", ("resume",)),
+    "pause": Command(ActionVerb.PAUSE, "Pause", ("pause",)),
+    "skip": Command(ActionVerb.SKIP_STEP, "Skip step", ("skip",)),
+    "promote-full": Command(ActionVerb.PROMOTE_FULL, "Promote fully", ("promote", "--full")),
+    "abort": Command(ActionVerb.ABORT, "Abort", ("abort",)),
+    "retry": Command(ActionVerb.RETRY, "Retry", ("retry",)),
+    "undo": Command(ActionVerb.UNDO, "Undo promotion", ("undo",)),
+}
+"""The actions, by their names in addresses."""
+_ENDS_STEP: Final = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.RESUME})
+"""Actions that can end a step. Applied twice, they would end the next one too."""
+_BYPASSES: Final = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL})
+
+
+class StaleActionError(SpecError):
+    """The deployment has changed since the user saw it, so the action was not submitted."""
+
+
+class InvalidReasonError(SpecError):
+    """The reason for an action is missing or too long."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Binding:
+    """The state that a user saw. Parts that are None are not checked."""
+
+    revision: str
+    attempt: int | None = None
+    step: int | None = None
+    """The number of the step, from 1."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offer:
+    """An action that the controller would execute now."""
+
+    key: str
+    command: Command
+    binding: Binding
+    model: str
+    effect: str
+    """What the action will do."""
+    unproven: Sequence[Object] = ()
+    """The gates that the action bypasses, as the status shows them."""
+    needs_reason: bool = False
+    token: str
+    """Identifies the deployment and its last action. Equal tokens make one RolloutAction."""
+
+    def format_command(self, target: Target, name: str, reason: str = "") -> str:
+        """Return the CLI command for the same action."""
+        first, *options = self.command.words
+        reason = reason or ("REASON" if self.needs_reason else "")
+        options += ["--reason", reason] if reason else []
+        return target.format_command("rollout", first, name, *options)
+
+
+def read_spec(body: Object) -> Spec:
+    """Return the spec of a ModelDeployment, without its templates.
+
+    Raises:
+        SpecError: The spec is invalid.
+    """
+    return parse(document_of(body)).spec
+
+
+def list_offers(target: Target, body: Object) -> list[Offer]:
+    """Return the actions to offer. Of `promote` and `skip`, only the fitting one is included."""
+    offers = {one.key: one for one in _list_possible(target, body)}
+    if "promote" in offers:
+        del offers["promote" if offers["promote"].needs_reason else "skip"]
+    return list(offers.values())
+
+
+def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
+    """Yield the actions that the controller's own rule accepts. No record is read."""
+    status, spec = parse_status(body), None
+    with suppress(SpecError):
+        spec = read_spec(body)
+    for key, command in COMMANDS.items():
+        revision = choose_revision(status, spec, command.verb)
+        if revision and _is_possible(target, spec, status, command.verb, revision):
+            yield _build_offer(body, spec and apply_defaults(spec), status, key, revision)
+
+
+def _is_possible(
+    target: Target, spec: Spec | None, status: Status, verb: ActionVerb, revision: str
+) -> bool:
+    if spec is None:
+        return verb is ActionVerb.ABORT and status.on_trial
+    if verb is ActionVerb.RETRY and status.phase is Phase.HEALTHY:
+        return False  # the spec no longer names the rejected model, so no rollout would start
+    action = Action(id=f"{status.last_action}+", verb=verb, revision=revision)
+    seen = Observation(now=datetime.now(UTC), actions=(action,))
+    result = apply_user_action(apply_defaults(spec), status, seen)
+    try:
+        if verb is ActionVerb.UNDO:
+            reject_repeated_undo(target, status)
+    except SpecError:
+        return False
+    return result is not None and all(event.reason != "ActionIgnored" for event in result.events)
+
+
+def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revision: str) -> Offer:
+    verb, plan = COMMANDS[key].verb, spec.strategy.plan if spec else ()
+    is_approval = status.step < len(plan) and plan[status.step].approval is not None
+    gates = body["status"].get("gates", ()) if verb in _BYPASSES else ()
+    model = name_models(status).get(revision, revision)
+    seen = f"{body['metadata']['uid']} {status.last_action}"
+    return Offer(
+        key=key,
+        command=COMMANDS[key],
+        binding=Binding(
+            revision=revision,
+            attempt=status.attempt,
+            step=status.step + 1 if verb in _ENDS_STEP else None,
+        ),
+        model=model,
+        effect=_describe_effect(verb, spec, status, model),
+        unproven=[gate for gate in gates if gate["verdict"] != "Safe"],
+        needs_reason=verb in _BYPASSES and not (verb is ActionVerb.PROMOTE and is_approval),
+        token=_hash(seen),
+    )
+
+
+def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model: str) -> str:
+    stable = _name(status.stable)
+    is_step_pause = status.pause is not None and status.pause.reason is PauseReason.STEP
+    if verb in _ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):
+        return _describe_next_step(spec, status, model)
+    restored = _name(status.previous or find_previous_stable(status))
+    return {
+        ActionVerb.PAUSE: f"{model} keeps its {status.weight}% of the traffic until you resume the"
+        " rollout. Proven harm still rolls it back.",
+        ActionVerb.RESUME: f"The rollout of {model} continues where it paused. It pauses again if"
+        " the cause remains.",
+        ActionVerb.PROMOTE_FULL: f"{model} receives all traffic and replaces {stable}, without the"
+        " remaining steps and their checks.",
+        ActionVerb.ABORT: f"All traffic returns to {stable}. {model} is rolled back, and does not"
+        " start again unless you retry it.",
+        ActionVerb.RETRY: f"{model} starts again from the beginning, without the earlier evidence.",
+        ActionVerb.UNDO: f"All traffic moves from {stable} back to {restored} as soon as that is"
+        f" ready, without rollout steps. {stable} is marked as rolled back.",
+    }[verb]
+
+
+def _describe_next_step(spec: Spec | None, status: Status, model: str) -> str:
+    plan = spec.strategy.plan if spec else ()
+    ended = f"Step {status.step + 1} ends now"
+    if status.step + 1 >= len(plan):
+        return f"{ended}. It is the last step, so {model} receives all traffic and becomes stable."
+    following = describe_step(plan[status.step + 1])
+    return f"{ended}, and {model} continues with step {status.step + 2}: {following}."
+
+
+def _name(revision: Revision | None) -> str:
+    return name_model(revision) if revision else ""
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:12]
+
+
+def find_offer(target: Target, name: str, key: str, seen: Binding) -> Offer:
+    """Return the offer for an action, if the deployment is still as the user saw it.
+
+    Raises:
+        SpecError: The deployment does not exist.
+        StaleActionError: The action no longer applies.
+    """
+    return _match_offer(target, open_rollouts(target).find(name), key, seen)
+
+
+def _match_offer(target: Target, body: Object, key: str, seen: Binding) -> Offer:
+    status = parse_status(body)
+    offer = next((one for one in _list_possible(target, body) if one.key == key), None)
+    models = name_models(status)
+    model = models.get(seen.revision, seen.revision)
+    if offer is None:
+        why = f"{COMMANDS[key].label} does not apply to {model} in phase {status.shown_phase}"
+    elif offer.binding.revision != seen.revision:
+        why = f"This page is for {model}, but the action would now affect {offer.model}"
+    elif seen.attempt not in {None, offer.binding.attempt}:
+        why = f"This page is for attempt {seen.attempt}, but attempt {status.attempt} has started"
+    elif offer.binding.step and seen.step not in {None, offer.binding.step}:
+        why = f"This page is for step {seen.step}, but the rollout is at step {offer.binding.step}"
+    else:
+        return offer
+    raise StaleActionError(f"{why}, so nothing was changed.")
+
+
+def submit_offer(  # noqa: PLR0913 - two are keyword-only
+    target: Target, name: str, key: str, seen: Binding, *, token: str, reason: str
+) -> ActionResult:
+    """Submit an action once, however often and from however many processes this is called.
+
+    The name of the RolloutAction is derived from what the user saw, so the API server rejects a
+    second one. The result is then that of the first.
+
+    Raises:
+        StaleActionError: The action no longer applies.
+        InvalidReasonError: The reason is missing or too long.
+        SpecError: The deployment does not exist.
+    """
+    rollouts, verb = open_rollouts(target), COMMANDS[key].verb
+    body = rollouts.find(name)  # Read first, because a status follows its action.
+    action = f"{name}-{_hash(f'{verb} {seen} {token}')}"
+    if rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, action) is None:
+        offer = _match_offer(target, body, key, seen)
+        _check_reason(offer, reason)
+        _check_no_step_pending(rollouts, body, verb, action)
+    return submit_action(target, name, verb, seen.revision, reason, key=action)
+
+
+def _check_reason(offer: Offer, reason: str) -> None:
+    if offer.needs_reason and not reason:
+        raise InvalidReasonError("Enter a reason, because this action bypasses checks.")
+    if len(reason) > MAX_REASON:
+        raise InvalidReasonError(
+            f"The reason has {len(reason):,} characters. Shorten it to {MAX_REASON:,}."
+        )
+
+
+def _check_no_step_pending(rollouts: Rollouts, body: Object, verb: ActionVerb, own: str) -> None:
+    for other in rollouts.actions(name_of(body)) if verb in _ENDS_STEP else ():
+        spec = other["spec"]
+        if spec["verb"] in _ENDS_STEP and not other.get("status") and name_of(other) != own:
+            raise StaleActionError(
+                f"{spec['verb']} by {spec['by']} is still pending, so nothing was changed."
+            )

@@ -1,0 +1,228 @@
+"""Assembles the page of an attempt, for the console and for reports."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.errors import SpecError
+from sluice_core.model_name import format_model
+from sluice_kube.resources import Object
+from sluice_operator.controller.desired_spec import uses_templates
+from sluice_operator.controller.model_names import add_model_names
+from sluice_operator.controller.restore import parse_status
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.rollout.gates import find_awaited_gates
+from sluice_operator.rollout.status import Status
+from sluice_ui.charts import Chart
+
+from sluice.services.rollout_page.charts import draw_traffic
+from sluice.services.rollout_page.headline import (
+    FAILURES,
+    Headline,
+    describe_ending,
+    describe_status,
+)
+from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
+from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
+from sluice.services.rollout_page.steps import StepRow, list_steps
+from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
+from sluice.services.rollout_view import ROLES, RolloutView, get_desired_weight, list_notes
+from sluice.services.rollouts import build_current_view, open_rollouts
+from sluice.services.target import Target
+
+_TONES: Final = {
+    **dict.fromkeys(("GateHarm", "RollingBack", "Failed", "Stopped", *FAILURES), "bad"),
+    **dict.fromkeys(("Paused", "ActionIgnored", "WaitingForClearance"), "warn"),
+    **dict.fromkeys(("GateSafe", "Promoted", "Adopted"), "good"),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimelineEntry:
+    """One decision, with the names of its models."""
+
+    at: datetime
+    tone: str
+    message: str
+    action: Plain
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttemptPage:
+    """The sections that the screen and the reports share."""
+
+    record: AttemptRecord
+    steps: Sequence[StepRow]
+    traffic: Chart | None
+    tiles: Sequence[GateTile]
+    timeline: Sequence[TimelineEntry]
+    """The decisions, newest first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevisionRow:
+    """A revision that should be running, with its traffic in percent."""
+
+    role: str
+    name: str
+    model: str
+    uri: str
+    desired: int
+    observed: int | None
+    mirrored: int
+    is_ready: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutPage:
+    """The rollout screen, for the current attempt or an earlier one."""
+
+    view: RolloutView
+    headline: Headline
+    attempt: AttemptPage
+    is_current: bool
+    offers: Sequence[Offer]
+    revisions: Sequence[RevisionRow]
+    notes: Sequence[tuple[str, Plain]]
+    history: Sequence[Plain]
+    """The finished attempts, newest first."""
+    last_rollback: Plain | None
+    """The previous attempt, if it was rolled back and the current one is still running."""
+
+
+def build_attempt_page(record: AttemptRecord) -> AttemptPage:
+    """Return the sections of an attempt from its record alone."""
+    return _assemble(record, None, build_tiles(record, list(list_final_gates(record))))
+
+
+def _assemble(
+    record: AttemptRecord, status: Status | None, tiles: Sequence[GateTile]
+) -> AttemptPage:
+    has_rollout = bool(record.stable)
+    return AttemptPage(
+        record=record,
+        steps=list_steps(record, status),
+        traffic=draw_traffic(record) if has_rollout and record.decisions else None,
+        tiles=tiles if has_rollout else (),
+        timeline=_list_timeline(record),
+    )
+
+
+def _list_timeline(record: AttemptRecord) -> list[TimelineEntry]:
+    """Return the decisions, newest first."""
+    return [
+        TimelineEntry(
+            at=one.at,
+            tone=_TONES.get(one.reason, "plain"),
+            message=add_model_names(one.message or one.reason, record.models),
+            action=one.action,
+        )
+        for one in reversed(record.decisions)
+    ]
+
+
+def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPage:
+    """Read the rollout screen of a deployment. Attempt 0 is the current one.
+
+    Raises:
+        SpecError: The deployment or the attempt does not exist.
+        StatusFormatError: The deployment's status is damaged.
+    """
+    rollouts = open_rollouts(target)
+    body = rollouts.find(name)
+    status, view = parse_status(body), build_current_view(target, body)
+    record = _read_attempt(rollouts, body, view, attempt or status.attempt)
+    refine_record(record)
+    is_current = record.number == status.attempt
+    if is_current:
+        page = _build_current(body, status, record)
+        headline = describe_status(view, status, record, page.tiles)
+    else:
+        page = build_attempt_page(record)
+        headline = describe_ending(record, page.tiles)
+    history = [
+        past | {"model": view["modelNames"].get(past["revision"]) or format_model(past["uri"])}
+        for past in {one["attempt"]: one for one in view.get("history", ())}.values()
+    ][::-1]
+    was_rejected = bool(history) and history[0]["outcome"] in FAILURES
+    is_later = was_rejected and is_current and history[0]["attempt"] != record.number
+    return RolloutPage(
+        view=view,
+        headline=headline,
+        attempt=page,
+        is_current=is_current,
+        offers=list_offers(target, body) if is_current else (),
+        revisions=_list_revisions(view) if is_current else (),
+        notes=list_notes(view) if "conditions" in view else (),
+        history=history,
+        last_rollback=history[0] if is_later else None,
+    )
+
+
+def _list_revisions(view: RolloutView) -> list[RevisionRow]:
+    observed = view.get("observed")
+    return [
+        RevisionRow(
+            role=role,
+            name=name,
+            model=view["modelNames"][name],
+            uri=view["models"][name],
+            desired=get_desired_weight(view, role),
+            observed=observed["weights"].get(name, 0) if observed else None,
+            mirrored=observed["mirror"].get(name, 0) if observed else 0,
+            is_ready=name in view["ready"],
+        )
+        for role in (*ROLES, "standby")
+        if (name := view.get(role))
+    ]
+
+
+def read_attempt(target: Target, name: str, attempt: int) -> AttemptRecord:
+    """Read the record of an attempt of an existing deployment.
+
+    Raises:
+        SpecError: The deployment or the attempt does not exist.
+    """
+    rollouts = open_rollouts(target)
+    body = rollouts.find(name)
+    return _read_attempt(rollouts, body, build_current_view(target, body), attempt)
+
+
+def _read_attempt(
+    rollouts: Rollouts, body: Object, view: RolloutView, number: int
+) -> AttemptRecord:
+    """Read a record, and complete it from the deployment's status, which is written first."""
+    name, latest = view["name"], view.get("attempt", 0)
+    if not 0 <= number <= latest:
+        raise SpecError(
+            f"{name}: there is no attempt {number}; the latest is {latest}", code="AttemptNotFound"
+        )
+    record = read_record(rollouts, name, number) if number else AttemptRecord(name=name, number=0)
+    is_missing = number and not record.candidate and not record.notes
+    record.models |= view["modelNames"]
+    for past in (one for one in view.get("history", ()) if one["attempt"] == number):
+        record.candidate, record.ending = past["revision"], past
+    if is_missing and (record.ending or number < latest):
+        record.notes.append(
+            f"Attempt {number} has no record. `spec.revisionHistoryLimit` sets how many are kept."
+        )
+    if number == latest and view["candidate"] and view["stable"]:
+        record.candidate, record.stable = view["candidate"], view["stable"]
+    is_running = number == latest and view["candidate"] and not uses_templates(body)
+    if is_running or (record.spec is None and number == latest):
+        with suppress(SpecError):
+            record.spec = apply_defaults(read_spec(body))
+    return record
+
+
+def _build_current(body: Object, status: Status, record: AttemptRecord) -> AttemptPage:
+    gates = (body.get("status") or {}).get("gates")
+    awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
+    if gates and status.attempt > 1 and not record.stable:  # the record is missing
+        record.stable = next(iter(filter(None, (status.previous, status.stable)))).name
+    shown = gates or list(list_final_gates(record))
+    is_in_step = status.phase.value in {"Shadowing", "Progressing"}
+    return _assemble(record, status, build_tiles(record, shown, awaited if is_in_step else ()))

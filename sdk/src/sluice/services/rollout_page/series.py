@@ -1,0 +1,120 @@
+"""The traffic and the evidence of one attempt over time. Times are seconds since the epoch."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import Any, Final, Self
+
+from sluice_core.types import Arm, Routes
+from sluice_operator.judge.segment_findings import SegmentFinding, list_findings
+from sluice_operator.judge.verdict import estimate_effect
+from sluice_operator.rollout.replay import ReplayedDecision
+from sluice_operator.rollout.status import GateState
+
+MIN_GAP_SECONDS: Final = 10.0
+MISSED_POLLS: Final = 3
+"""A break in the journal is a gap if it lasts this many polls, and at least `MIN_GAP_SECONDS`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatePoint:
+    """The evidence of a gate at one moment. All values are None while the gate has no data."""
+
+    estimate: float | None = None
+    lower: float | None = None
+    upper: float | None = None
+    e_harm: float | None = None
+    e_safe: float | None = None
+    stable_rate: float | None = None
+    candidate_rate: float | None = None
+    segments: tuple[SegmentFinding, ...] | None = ()
+    """None if the source of this point does not include segments."""
+
+    @classmethod
+    def from_state(cls, state: GateState) -> Self:
+        """Return the point for a gate's state."""
+        if state.error:
+            return cls()
+        evidence, effect = state.evidence, estimate_effect(state.test, state.evidence)
+        return cls(
+            estimate=effect.est,
+            lower=effect.lo,
+            upper=effect.hi,
+            e_harm=evidence.e_harm,
+            e_safe=evidence.e_safe,
+            stable_rate=_compute_rate(evidence.stable),
+            candidate_rate=_compute_rate(evidence.candidate),
+            segments=tuple(list_findings(state.test, evidence)),
+        )
+
+    @classmethod
+    def from_dict(cls, gate: Mapping[str, Any]) -> Self:
+        """Return the point for a gate in a recorded decision."""
+        if gate.get("error"):
+            return cls()
+        stable, candidate = (
+            _compute_rate(Arm(total=arm.get("total", 0), bad=arm.get("bad", 0)))
+            for arm in (gate.get("stable", {}), gate.get("candidate", {}))
+        )
+        return cls(
+            estimate=gate.get("estimate"),
+            lower=gate.get("lower"),
+            upper=gate.get("upper"),
+            e_harm=gate.get("eHarm"),
+            e_safe=gate.get("eSafe"),
+            stable_rate=stable,
+            candidate_rate=candidate,
+            segments=None,
+        )
+
+
+def _compute_rate(arm: Arm) -> float | None:
+    return arm.bad / arm.total if arm.total else None
+
+
+@dataclass(slots=True, kw_only=True)
+class Series:
+    """Samples of an attempt, which can be added in any order."""
+
+    gates: dict[str, dict[float, GatePoint]] = field(default_factory=dict)
+    routes: dict[float, Routes | None] = field(default_factory=dict)
+    """What the router reported from each moment on. None means unknown."""
+    gaps: list[tuple[float, float]] = field(default_factory=list)
+    """The periods without a record."""
+
+    def add_point(self, name: str, at: float, point: GatePoint) -> None:
+        """Add a point to a gate, replacing any at the same time."""
+        self.gates.setdefault(name, {})[at] = point
+
+    def add_pass(self, replayed: ReplayedDecision) -> None:
+        """Add the gates that a pass evaluated."""
+        states = replayed.decision.status.gates
+        for name in (window.gate for window in replayed.seen.windows if window.gate in states):
+            self.add_point(name, replayed.seen.now.timestamp(), GatePoint.from_state(states[name]))
+
+    def update(self, other: Self) -> None:
+        """Add the samples of another series."""
+        for name, points in other.gates.items():
+            self.gates.setdefault(name, {}).update(points)
+        self.routes |= other.routes
+        self.gaps += other.gaps
+
+    def list_points(self, name: str) -> list[tuple[float, GatePoint]]:
+        """Return a gate's points in order, with an empty point wherever a gap separates two."""
+        points = self.gates.get(name, {})
+        return sorted((points | dict.fromkeys(self.list_breaks(points), GatePoint())).items())
+
+    def list_breaks(self, times: Iterable[float]) -> list[float]:
+        """Return a time between each pair of neighbouring samples that a gap separates."""
+        ordered = sorted(times)
+        return [
+            (max(left, start) + min(right, end)) / 2
+            for start, end in self.gaps
+            for left, right in pairwise(ordered)
+            if left < end and right > start
+        ]
+
+
+def is_gap(seconds: float, poll_seconds: float) -> bool:
+    """Return whether a break in the journal is longer than the usual time between two passes."""
+    return seconds > max(MIN_GAP_SECONDS, MISSED_POLLS * poll_seconds)

@@ -1,0 +1,207 @@
+"""A tile for each gate and segment. Verdicts come from the record, never from the bounds."""
+
+import math
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from sluice_core.api.v1alpha1 import Gate, GateRole, Metric
+from sluice_operator.controller.status import gate_to_dict
+from sluice_operator.judge.segment_findings import format_limit
+from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
+from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.status import GateState
+from sluice_ui.charts import Chart, Rule
+from sluice_ui.formats import format_number, format_percent
+
+from sluice.services.history.outcome import describe_proven_harm
+from sluice.services.hypotheses import describe_harm, describe_safety
+from sluice.services.rollout_page import charts
+from sluice.services.rollout_page.record import AttemptRecord, Plain
+from sluice.services.rollout_page.series import GatePoint
+
+MAX_SEGMENT_TILES: Final = 6
+"""Further segments of a gate are rows in a table."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EvidenceBar:
+    """An e-value on its way to the threshold of a verdict."""
+
+    label: str
+    value: float
+    needed: float
+    colour: str
+
+    @property
+    def fraction(self) -> float:
+        """The position on a log scale from 1 to the threshold."""
+        return min(math.log(max(self.value, 1.0)) / math.log(self.needed), 1.0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SegmentTile:
+    """One segment of a gate."""
+
+    name: str
+    verdict: str
+    is_thin: bool
+    facts: Sequence[tuple[str, str]]
+    bar: EvidenceBar | None
+    chart: Chart | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateTile:
+    """One gate. Its definition is unknown if neither the record nor the spec has it."""
+
+    status: Plain
+    """The gate as a ModelDeployment's status shows it."""
+    sentence: str = ""
+    is_awaited: bool = False
+    facts: Sequence[tuple[str, str]] = ()
+    bars: Sequence[EvidenceBar] = ()
+    chart: Chart | None = None
+    more_charts: Sequence[Chart] = ()
+    segments: Sequence[SegmentTile] = ()
+
+    @property
+    def is_deciding(self) -> bool:
+        """Whether the gate has proven harm, and that causes a rollback."""
+        return self.status["verdict"] == "Harm" and self.status.get("role") != GateRole.OBSERVE
+
+
+def build_tiles(
+    record: AttemptRecord, gates: Sequence[Plain], awaited: Collection[str] = ()
+) -> list[GateTile]:
+    """Return the tiles for gates in the format of a status, with the deciding ones first."""
+    defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
+    marks = charts.list_marks(record)
+    tiles = [
+        _build_tile(record, defined[shown["name"]], shown, marks)
+        if shown["name"] in defined
+        else GateTile(status=shown, facts=_list_facts(shown, None))
+        for shown in gates
+    ]
+    tiles = [
+        replace(one, is_awaited=one.status["name"] in awaited and one.status["verdict"] != "Safe")
+        for one in tiles
+    ]
+    steps = record.spec.strategy.plan if record.spec else ()
+    required = {name for step in steps if step.analysis for name in step.analysis.gates}
+    return sorted(
+        tiles,
+        key=lambda one: (
+            not one.is_deciding,
+            not one.is_awaited,
+            one.status["verdict"] != "Harm",
+            one.status.get("role") != GateRole.OBJECTIVE,
+            one.status["name"] not in required,
+            not one.status.get("samples"),
+        ),
+    )
+
+
+def list_final_gates(record: AttemptRecord) -> Iterator[Plain]:
+    """Yield each gate's last recorded evidence, in the format of a status."""
+    decided = {gate["name"]: (one.at, gate) for one in record.decisions for gate in one.gates}
+    defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
+    for name in {**defined, **decided}:
+        gate, state = defined.get(name), record.states.get(name)
+        saved = gate_to_dict(gate, state) if gate else {}
+        at, last = decided.get(name, (None, saved))
+        is_newer = state is not None and state.seen_at and at and state.seen_at >= at
+        if saved and (is_newer or saved.get("eHarm") == last.get("eHarm")):
+            yield saved
+        else:  # the next attempt started before the evidence was saved
+            yield {key: saved[key] for key in ("role", "metric") if key in saved} | dict(last)
+
+
+def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rule]) -> GateTile:
+    state = record.states.get(gate.name) or GateState(test=build_hypotheses(gate))
+    if state.seen_at and not state.error:
+        record.series.add_point(gate.name, state.seen_at.timestamp(), GatePoint.from_state(state))
+    unit, points = charts.find_unit(gate), record.series.list_points(gate.name)
+    harm, safety = 1 / get_overall_test(state.test, state.evidence).alpha_harm, 1 / gate.alpha_safe
+    has_segments = bool(list_columns(state.evidence))
+    segment = 1 / get_segment_alpha(state.test, state.evidence) if has_segments else None
+    tile = GateTile(
+        status=shown,
+        sentence=_describe_verdict(gate, state, shown["verdict"]),
+        facts=_list_facts(shown, unit),
+        segments=list(_build_segments(gate, shown, segment, points, marks)),
+    )
+    if not shown.get("samples", 1) or "eHarm" not in shown:
+        return tile
+    colour = "good" if shown["verdict"] == "Safe" else "muted"
+    more = (
+        charts.draw_rates(gate, points, marks),
+        charts.draw_evidence(points, marks, harm, safety, segment),
+    )
+    return replace(
+        tile,
+        bars=(
+            EvidenceBar(label="Evidence of harm", value=shown["eHarm"], needed=harm, colour="bad"),
+            EvidenceBar(
+                label="Evidence of safety", value=shown["eSafe"], needed=safety, colour=colour
+            ),
+        ),
+        chart=charts.draw_estimate(unit, points, marks),
+        more_charts=[chart for chart in more if chart is not None],
+    )
+
+
+def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
+    if verdict == "Harm":
+        is_saved = state.evidence.verdict == verdict
+        harm = describe_proven_harm(gate, state) if is_saved else describe_harm(gate)
+        return f"The candidate {harm}."
+    if verdict == "Safe":
+        return f"The candidate {describe_safety(gate)}."
+    return f"It is not proven that the candidate {describe_safety(gate)}."
+
+
+def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]:
+    facts = [("Samples", format_number(shown["samples"]))] if "samples" in shown else []
+    if not shown.get("samples", 1):
+        return facts
+    style = unit.format if unit else format_number
+    estimate, lower, upper = (
+        None if shown.get(key) is None else style(shown[key])
+        for key in ("estimate", "lower", "upper")
+    )
+    facts.append(("Estimate", estimate or "unknown"))
+    if lower and upper:
+        facts.append(("Bounds", f"{lower} to {upper}"))
+    elif lower or upper:
+        facts.append(("Bounds", f"at least {lower}" if lower else f"at most {upper}"))
+    return facts
+
+
+def _build_segments(
+    gate: Gate, shown: Plain, needed: float | None, points: charts.Points, marks: list[Rule]
+) -> Iterator[SegmentTile]:
+    test = build_hypotheses(gate)
+    style = "{:.1%}".format if gate.metric is Metric.ACCURACY else "{:.4g}".format
+    for index, one in enumerate(shown.get("segments", ())):
+        name, is_tile = f"{one['column']}={one['value']}", index < MAX_SEGMENT_TILES
+        yield SegmentTile(
+            name=name,
+            verdict=one["verdict"],
+            is_thin=one["thin"],
+            facts=[
+                ("Share", format_percent(one["share"])),
+                ("Labels", format_number(one["labels"])),
+                *(
+                    (who.capitalize(), style(one[who]) if who in one else "unknown")
+                    for who in ("stable", "candidate")
+                ),
+                ("Margin", format_limit(test, one["margin"])),
+            ],
+            bar=EvidenceBar(
+                label="Evidence of harm", value=one["eHarm"], needed=needed, colour="bad"
+            )
+            if needed
+            else None,
+            chart=charts.draw_segment(gate, name, points, marks) if is_tile else None,
+        )
