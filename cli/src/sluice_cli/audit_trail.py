@@ -111,14 +111,7 @@ class Session:
         elif not entries:
             print_text("The log has no matching entries")
         else:
-            rows = [
-                (
-                    *(str(one.sequence), self.words.format_time(one.time), one.kind),
-                    *(one.deployment or "-", one.actor or "-", wording.summarize(one)),
-                )
-                for one in entries
-            ]
-            _print_table(("entry", "time", "kind", "deployment", "actor", "summary"), rows)
+            _print_table(wording.ENTRY_HEAD, self.words.format_entries(entries))
         if entries and len(entries) == limit:
             print_progress("There may be earlier entries; `--limit 0` shows all")
 

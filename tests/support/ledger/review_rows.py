@@ -40,12 +40,12 @@ def enqueue(ledger: Ledger, rows: Sequence[ReviewRow]) -> None:
     ledger.append_reviews(rows)
 
 
-def fill(ledger: Ledger, classes: tuple[str, ...] = ("0", "1")) -> None:
+def fill(ledger: Ledger, classes: tuple[str, ...] = ("0", "1"), ids: Sequence[str] = IDS) -> None:
     contract = LOAN_CONTRACT.model_copy(update={"classes": classes})
     key = DocumentKey(kind=DocumentKind.REFERENCE, deployment="loans", name="loans-1")
     ledger.put_document(key, Reference(contract=contract, rows=0, inputs={}).model_dump_json())
     ledger.declare_targets([Target(deployment="loans", revision="loans-1", classes=classes)])
-    enqueue(ledger, [review_row(name, INPUTS, row=2) for name in reversed(IDS)])
+    enqueue(ledger, [review_row(name, INPUTS, row=2) for name in reversed(ids)])
 
 
 def read_labels(ledger: Ledger) -> dict[str, tuple[str | None, str]]:

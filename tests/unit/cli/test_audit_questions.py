@@ -6,80 +6,36 @@ import shlex
 import shutil
 import sqlite3
 from contextlib import closing
-from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 
 import pytest
 from sluice import Client, InvalidInputError
-from sluice.services.attestations import attest_package, submit_attestations
 from sluice.services.backup.restored_status import build_deployment_status
 from sluice_cli.commands.audit_questions import _KINDS
-from sluice_components.register.audit import build_events
-from sluice_components.registry import RegisteredVersion
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_ledger.audit import AuditKind
-from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE
-from sluice_package.package import ModelPackage
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
-from support.ledger.rows import answered
 from support.local.audited import AuditedLaptop
-from support.local.simulated import NAME, PLAN, TICK, uri
-from support.models.package_making import trip_package
+from support.local.audited_site import Site, approve, build_site, continue_at, copy_site
+from support.local.simulated import HEALTHY, NAME, PLAN, TICK, uri
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, digest_of, policy_body
 
 RESPONDER = "on-call@example.com"
 
 
-@dataclass(frozen=True)
-class Site:
-    """Version 1 predates the policy. 2 is a real package, approved and promoted fully."""
-
-    folder: Path
-    package: ModelPackage
-    canary: datetime
-    """A time at which version 2 had 20% of the traffic."""
-
-
-def approve(laptop, version: str, validator: str = VALIDATOR, **spec) -> None:
-    laptop.decide(version, OWNER, "Owner", **spec)
-    laptop.decide(version, validator, "Validator", **spec)
-
-
 @pytest.fixture(scope="module")
 def made(tmp_path_factory) -> Site:
-    folder = tmp_path_factory.mktemp("site")
-    trip_package(folder)
-    package = ModelPackage.open(folder / "package")
-    version = RegisteredVersion(
-        name=NAME, version="2", run="run-2", source="", digest=package.digest
-    )
-    EventFolder(folder / "build/sluice/audit").put(build_events(package, NAME, version, OWNER))
-    laptop = AuditedLaptop.at(folder / ".sluice").deploy("1").until_stable("1").run(2)
-    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
-    submit_attestations(laptop.home.rollouts, attest_package(package, ()))
-    laptop.deploy("2", model={"uri": uri("2"), "digest": package.digest}).run(2)
-    approve(laptop, "2", digest=package.digest, reason="Checked <b>by group</b>")
-    status = laptop.until(Phase.PROGRESSING).run(2).status
-    canary, at = laptop.now, laptop.now.timestamp()
-    with SqliteLedger(laptop.ledger_file) as ledger:
-        ledger.append_predictions([answered("r1", status.candidate.name, at=at)])
-        ledger.append_predictions([answered("r0", status.stable.name, at=at)])
-    laptop.run(1).home.ask(NAME, ActionVerb.PROMOTE_FULL, status.candidate.name, "Month end")
-    laptop.until_stable("2").run(2).controller.audit.close()  # leaves the ledger in one file
-    return Site(folder, package, canary)
+    return build_site(tmp_path_factory.mktemp("site"))
 
 
 @pytest.fixture
 def site(made, tmp_path) -> Site:
-    for name in (".sluice", "build"):
-        shutil.copytree(made.folder / name, tmp_path / name)
-    return Site(tmp_path, made.package, made.canary)
+    return copy_site(made, tmp_path)
 
 
 def ask(folder: Path, *words: str):
@@ -152,12 +108,6 @@ def test_a_model_is_found_by_uri_revision_or_digest(site):
     for name in (model["revision"], "churn/2", site.package.digest[7:15]):
         assert ask(site.folder, "model", name) == answer
     assert f"{OWNER} (trainer)" in sluice(site.folder, "audit", "model", "churn/2").stdout
-
-
-def continue_at(site: Site) -> AuditedLaptop:
-    laptop = AuditedLaptop.at(site.folder / ".sluice")
-    laptop.pass_time(site.canary - laptop.now + (site.canary - laptop.now) * 10)
-    return laptop
 
 
 def test_a_revocation_changes_the_present_answer_but_not_the_past(site):
@@ -287,7 +237,8 @@ def test_a_deployment_that_the_log_lacks_is_shown_with_a_gap(site):
 def test_a_dossier_marks_its_gaps_and_verifies_offline(site):
     result = ask(site.folder, "export", NAME, "--to", "out")
     assert (result["digest"], result["verified"]) == (site.package.digest, True)
-    assert result["gaps"] == [
+    assert result["gaps"][0].startswith("The bill of materials is not included: ")
+    assert result["gaps"][1:] == [
         "Performance was not measured by protected group.",
         "These gates had not proven the model safe at the end: errors.",
     ]
@@ -297,7 +248,8 @@ def test_a_dossier_marks_its_gaps_and_verifies_offline(site):
         "Checked &lt;b&gt;by group",
         "roc_auc &gt;= 0.6",
         "Month end",
-        *result["gaps"],
+        "The bill of materials is not included",
+        *result["gaps"][1:],
     ):
         assert fact in page
     assert not re.search("complian|complies|conforms", page, re.IGNORECASE)
@@ -306,6 +258,20 @@ def test_a_dossier_marks_its_gaps_and_verifies_offline(site):
     command = json.loads((site.folder / "out/dossier.json").read_text())["record"]["command"]
     offline = sluice(site.folder / "out", *shlex.split(command)[1:])
     assert (offline.returncode, "Warning" in offline.stdout) == (0, False)
+
+
+def test_a_dossier_has_the_bill_of_materials_of_a_package_that_can_be_read(made, tmp_path):
+    folder = made.package.folder.as_uri()
+    laptop = AuditedLaptop.at(tmp_path / ".sluice")
+    laptop.world.behaviours[folder] = HEALTHY
+    laptop.deploy("1", model={"uri": folder, "digest": made.package.digest})
+    laptop.run(1).until(Phase.HEALTHY).run(1)
+    client = Client(home=laptop.home.root)
+    dossier = client.export_dossier(NAME, tmp_path / "out")
+    bom = json.loads((tmp_path / "out/model.cdx.json").read_text())
+    assert bom == client.bill_of_materials(made.package.folder)
+    assert "model.cdx.json" in dossier.files
+    assert "model.cdx.json" in dossier.page.read_text()
 
 
 def test_a_dossier_states_that_the_log_was_changed_and_the_package_is_missing(site):

@@ -5,12 +5,10 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, tzinfo
-from importlib.resources import files
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from jinja2 import Environment, StrictUndefined
 from pydantic_core import to_jsonable_python
 from sluice_core.api.incident import Incident
 from sluice_core.governance.evidence import read_package_files
@@ -29,12 +27,13 @@ from sluice.services.audit_trail.exceptions import find_exceptions
 from sluice.services.audit_trail.history import DeploymentHistory
 from sluice.services.audit_trail.questions import find_present, resolve_model
 from sluice.services.audit_trail.results import AuditedModel, AuditGap, AuditResult
-from sluice.services.audit_trail.sections import MAX_ROWS, Material, Plain, build_sections
+from sluice.services.audit_trail.sections import BOM, MAX_ROWS, Material, Plain, build_sections
 from sluice.services.audit_trail.trail import AuditSource, AuditTrail, open_trail
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.monitor.incidents import read_incidents
 from sluice.services.notices import warn
 from sluice.services.rollouts import open_rollouts
+from sluice.services.templates import render_report
 
 PAGE: Final = "dossier.html"
 CONTENT: Final = "dossier.json"
@@ -101,7 +100,16 @@ def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
         content = _build_content(material, gaps, verification, made)
         text = json.dumps(to_jsonable_python(content, inf_nan_mode="strings"), indent=2)
         (made / CONTENT).write_text(f"{text}\n", encoding="utf-8")
-        (made / PAGE).write_text(_render(content, material.words), encoding="utf-8")
+        page = render_report(
+            "audit/dossier.html",
+            **content,
+            words=material.words,
+            wording=wording,
+            max_rows=MAX_ROWS,
+        )
+        (made / PAGE).write_text(page, encoding="utf-8", errors="replace")
+        if material.bom:
+            (made / BOM).write_text(f"{json.dumps(material.bom, indent=2)}\n", encoding="utf-8")
         folder.mkdir(exist_ok=True)
         names = tuple(file.replace(folder / file.name).name for file in sorted(made.iterdir()))
     return Dossier(
@@ -147,11 +155,7 @@ def _collect(trail: AuditTrail, options: DossierOptions) -> Material:
     )
     incidents, problems = _read_incidents(trail.source, options.name)
     material = replace(material, incidents=incidents, incident_problems=problems)
-    try:
-        lineage, evaluation = _read_package(trail.source, model)
-    except KNOWN_ERRORS as error:
-        return replace(material, package_problem=format_message(error))
-    return replace(material, lineage=lineage, evaluation=evaluation)
+    return _add_package(trail.source, material)
 
 
 def _find_last_stable(history: DeploymentHistory) -> Plain | None:
@@ -168,18 +172,29 @@ def _read_incidents(source: AuditSource, name: str) -> tuple[Sequence[Incident],
         return (), (format_message(error),)
 
 
-def _read_package(source: AuditSource, model: AuditedModel) -> tuple[Plain, Plain]:
-    """Return a package's lineage and evaluation, checked against its digest.
+def _add_package(source: AuditSource, material: Material) -> Material:
+    """Add the package's lineage, evaluation and bill of materials, checked against its digest.
 
-    An attestation is preferred, because an auditor may have no access to the registry.
+    An auditor may have no access to the registry. An attestation then provides the first two.
     """
+    try:
+        lineage, evaluation, bom = _read_package(source, material.model)
+    except KNOWN_ERRORS as error:
+        if attested := _find_attested(source, material.model.digest):
+            lineage, evaluation = attested.get(LINEAGE, {}), attested.get(METRICS, {})
+            problem = format_message(error)
+            return replace(material, lineage=lineage, evaluation=evaluation, bom_problem=problem)
+        return replace(material, package_problem=format_message(error))
+    return replace(material, lineage=lineage, evaluation=evaluation, bom=bom)
+
+
+def _read_package(source: AuditSource, model: AuditedModel) -> tuple[Plain, Plain, Plain]:
     if not model.digest:
         raise NotFoundError(
             "the log has no digest to check it against", code="ModelVersionNotFound"
         )
-    if attested := _find_attested(source, model.digest):
-        return attested.get(LINEAGE, {}), attested.get(METRICS, {})
     from sluice.services.attestations import open_stored  # noqa: PLC0415 - slow to import
+    from sluice.services.packages.bom import build_bom  # noqa: PLC0415 - slow to import
     from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
     named = None if model.uri.startswith(REGISTRY_PREFIX) else ""
@@ -187,7 +202,7 @@ def _read_package(source: AuditSource, model: AuditedModel) -> tuple[Plain, Plai
         open_registry(source.target, source.workspace, named) as registry,
         open_stored(model.uri, registry, model.digest) as stored,
     ):
-        return stored.package.lineage, stored.package.metrics
+        return stored.package.lineage, stored.package.metrics, build_bom(stored.package)
 
 
 def _find_attested(source: AuditSource, digest: str) -> Plain | None:
@@ -198,7 +213,7 @@ def _find_attested(source: AuditSource, digest: str) -> Plain | None:
         ]
         found = next((s for s in specs if (s["digest"], s["type"]) == (digest, "Package")), None)
         return read_package_files(found["content"], digest) if found else None
-    except KNOWN_ERRORS:  # the registry may have it
+    except KNOWN_ERRORS:
         return None
 
 
@@ -251,11 +266,3 @@ def _build_content(
         "lineage": material.lineage,
         "evaluation": material.evaluation,
     }
-
-
-def _render(content: Plain, words: wording.Wording) -> str:
-    environment = Environment(autoescape=True, undefined=StrictUndefined)
-    template = environment.from_string(
-        (files("sluice.services.audit_trail") / "dossier.html.jinja").read_text(encoding="utf-8")
-    )
-    return template.render(**content, words=words, wording=wording, max_rows=MAX_ROWS)

@@ -154,22 +154,30 @@ def read_entries(source: AuditSource, wanted: EntryFilter) -> list[AuditEntry]:
     Raises:
         InvalidInputError: A kind is unknown.
     """
+    with open_trail(source) as trail:
+        return trail.read(build_query(trail, wanted))[::-1]
+
+
+def build_query(trail: AuditTrail, wanted: EntryFilter) -> AuditQuery:
+    """Return the query for the matching entries, newest first.
+
+    Raises:
+        InvalidInputError: A kind is unknown.
+    """
     if unknown := set(wanted.kinds).difference(AuditKind):
         raise InvalidInputError(
             f"{min(unknown)!r} is not a kind of audit entry; use {', '.join(AuditKind)}",
             code="InvalidAuditQuery",
         )
-    with open_trail(source) as trail:
-        query = AuditQuery(
-            deployment=wanted.name,
-            digest=resolve_model(trail, wanted.model) if wanted.model else "",
-            kinds=tuple(map(AuditKind, wanted.kinds)),
-            since=wanted.since,
-            until=wanted.until,
-            newest_first=True,
-            limit=wanted.limit or None,
-        )
-        return trail.read(query)[::-1]
+    return AuditQuery(
+        deployment=wanted.name,
+        digest=resolve_model(trail, wanted.model) if wanted.model else "",
+        kinds=tuple(map(AuditKind, wanted.kinds)),
+        since=wanted.since,
+        until=wanted.until,
+        newest_first=True,
+        limit=wanted.limit or None,
+    )
 
 
 def entry_to_dict(entry: AuditEntry) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from sluice.services.audit_trail.results import (
 from sluice.services.audit_trail.wording import Row, Wording
 
 Plain = Mapping[str, Any]
+BOM: Final = "model.cdx.json"
 MAX_ROWS: Final = 200
 """The rows of a table over time. The JSON file and the log have all of them."""
 
@@ -62,6 +63,9 @@ class Material:
     evaluation: Plain = field(default_factory=dict)
     package_problem: str = ""
     """Why the lineage and evaluation could not be read."""
+    bom: Plain = field(default_factory=dict)
+    bom_problem: str = ""
+    """Why there is no bill of materials, although an attestation had the lineage."""
     exceptions: Sequence[RecordedException] = ()
     incidents: Sequence[Incident] = ()
     incident_problems: Sequence[str] = ()
@@ -110,6 +114,7 @@ def _describe_system(given: Material) -> Section:
         "predicts": given.project.get("target", {}).get("name", ""),
         "Python": environment.get("python", ""),
         "libraries": ", ".join(environment.get("requirements", ())),
+        "bill of materials": f"{BOM} (CycloneDX)" if given.bom else "",
         "Kafka topics": _format_value(spec.get("stream", "")),
     }
     return Section(
@@ -123,6 +128,7 @@ def _describe_system(given: Material) -> Section:
                 "The deployment did not require a digest, so its package could change.",
                 not model.pinned,
             ),
+            (f"The bill of materials is not included: {given.bom_problem}", given.bom_problem),
         ),
         outside=(
             "The provider, the systems that use the predictions, the hardware, and instructions.",

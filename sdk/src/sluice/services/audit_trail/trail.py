@@ -50,6 +50,8 @@ class AuditSource:
     """A ledger to read instead of the target's. Live deployments are then not compared."""
     workspace: Path = DEFAULT_WORKSPACE
     """The local workspace, whose training events are added to the log first."""
+    namespace: str = ""
+    """Confines the answers to one namespace, even if the token may read others."""
 
 
 @dataclass(kw_only=True)
@@ -106,7 +108,8 @@ class AuditTrail:
             digest = digests.pop() if len(digests) == 1 else ""
         if digest and digest not in self._origins:
             query = AuditQuery(digest=digest, kinds=(AuditKind.TRAINING, AuditKind.REGISTRATION))
-            self._origins[digest] = _build_training(self.read(query, everywhere=True))
+            is_open = not self.source.namespace
+            self._origins[digest] = _build_training(self.read(query, everywhere=is_open))
         return digest, self._origins.get(digest)
 
     def list_gaps(self, since: datetime | None, until: datetime | None) -> list[AuditGap]:
@@ -222,6 +225,8 @@ def open_trail(source: AuditSource, name: str | None = None) -> Iterator[AuditTr
         except (LedgerError, SluiceError) as error:
             if not (live and error.code in _NO_LEDGER):
                 raise
+        if ledger and source.namespace:
+            ledger = ledger.in_namespace(source.namespace)
         yield AuditTrail(
             source=source, ledger=ledger, name=name or "", live=live, decisions=decisions
         )

@@ -24,6 +24,7 @@ Data = Mapping[str, Any]
 DECISION_HEAD: Final = ("time", "decision", "by", "role", "state", "reason", "entry")
 REQUIREMENT_HEAD: Final = ("requirement", "result", "evidence")
 EXCEPTION_HEAD: Final = ("time", "deployment", "exception", "model", "by", "reason", "entry")
+ENTRY_HEAD: Final = ("entry", "time", "kind", "deployment", "actor", "summary")
 _DATA_TITLES: Final = {
     "raw": ("source data", "source_rows"),
     "training": ("training data", "training_rows"),
@@ -85,6 +86,16 @@ class Wording:
                 str(one.entry),
             )
             for one in exceptions
+        ]
+
+    def format_entries(self, entries: Iterable[AuditEntry]) -> list[Row]:
+        """Return the rows for `ENTRY_HEAD`."""
+        return [
+            (
+                *(str(one.sequence), self.format_time(one.time), one.kind),
+                *(one.deployment or "-", one.actor or "-", summarize(one)),
+            )
+            for one in entries
         ]
 
     def format_training(self, training: RecordedTraining) -> Iterator[tuple[str, str]]:

@@ -1,0 +1,65 @@
+"""Access to one namespace's part of the audit log, for users who have no token of the ledger."""
+
+import io
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+from zipfile import ZIP_DEFLATED, ZipFile
+
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.audit import AuditEntry, AuditKind
+
+from sluice.services.access import Right
+from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
+from sluice.services.audit_trail.questions import EntryFilter, build_query
+from sluice.services.audit_trail.results import AuditGap
+from sluice.services.audit_trail.trail import AuditSource, open_trail
+from sluice.services.target import Target
+
+READ_AUDIT_LOG: Final = Right(
+    verb="get", kind=MODEL_DEPLOYMENT, subresource="audit", role="sluice-auditor"
+)
+KINDS: Final = tuple(map(str, AuditKind))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EntryPage:
+    """Entries, newest first, and the gaps in the period that was requested."""
+
+    entries: Sequence[AuditEntry]
+    older: int | None
+    """The cursor of the next page, if there is one."""
+    gaps: Sequence[AuditGap]
+
+
+def confine(target: Target) -> AuditSource:
+    """Return a source that has only the entries of the target's namespace."""
+    return AuditSource(target=target, namespace=target.namespace)
+
+
+def read_entry_page(source: AuditSource, wanted: EntryFilter, cursor: int = 0) -> EntryPage:
+    """Return up to `wanted.limit` entries, starting at the cursor of an earlier page."""
+    with open_trail(source) as trail:
+        query = build_query(trail, wanted)
+        page = trail.ledger.read_audit(query, cursor) if trail.ledger else None
+        gaps = trail.list_gaps(wanted.since, wanted.until)
+    return EntryPage(
+        entries=page.entries if page else (),
+        older=page.cursor if page and page.more and page.cursor else None,
+        gaps=[one for one in gaps if not wanted.name or one.deployment in {"", wanted.name}],
+    )
+
+
+def archive_dossier(source: AuditSource, name: str) -> bytes:
+    """Return a dossier as a ZIP file. The log spans all namespaces, so a confined one omits it."""
+    with TemporaryDirectory(prefix="sluice-") as scratch:
+        folder = Path(scratch, "dossier")
+        options = DossierOptions(name=name, folder=folder, zone=UTC, with_log=not source.namespace)
+        dossier = export_dossier(source, options)
+        with ZipFile(content := io.BytesIO(), "w", ZIP_DEFLATED) as archive:
+            for file in dossier.files:
+                archive.write(folder / file, f"{name}-dossier/{file}")
+    return content.getvalue()

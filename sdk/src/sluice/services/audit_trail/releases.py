@@ -1,0 +1,239 @@
+"""The releases of one deployment: recent ones from its objects, and older ones from the log."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from typing import Any, Final
+
+from sluice_core.model_name import format_model
+from sluice_core.text import hide_passwords
+from sluice_kube.errors import RefusedError
+from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object
+from sluice_ledger.audit import AuditEntry, AuditKind
+from sluice_operator.controller.rollouts import Rollouts
+
+from sluice.services.audit_trail.history import DeploymentHistory
+from sluice.services.audit_trail.results import AuditGap, RecordedTraining
+from sluice.services.audit_trail.trail import AuditSource, open_trail
+from sluice.services.audit_trail.wording import shorten
+from sluice.services.notices import warn
+from sluice.services.rollout_view import RolloutView
+from sluice.services.rollouts import build_current_view, open_rollouts
+from sluice.services.target import Target
+
+Plain = Mapping[str, Any]
+_OF_PEOPLE: Final = frozenset({AuditKind.ACTION, AuditKind.APPROVAL, AuditKind.OVERRIDE})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Version:
+    """A model version."""
+
+    name: str
+    uri: str
+    digest: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """One rollout attempt. While it runs, it has no outcome and no end."""
+
+    number: int
+    model: Version
+    outcome: str
+    cause: str
+    peak_weight: int
+    ended: datetime | None
+    is_recent: bool = True
+    """Whether the deployment still has it. Otherwise, only the log does."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Activity:
+    """An action or a decision of a person."""
+
+    id: str
+    time: datetime
+    by: str
+    what: str
+    model: str
+    reason: str
+    problem: str
+    """Why an action has had no effect."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StablePeriod:
+    """A period in which one model was the stable model."""
+
+    model: Version
+    since: datetime
+    until: datetime | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Releases:
+    """The past of a deployment. Each list starts with the newest item."""
+
+    view: RolloutView
+    stable: Version | None
+    attempts: Sequence[Attempt]
+    activities: Sequence[Activity]
+    periods: Sequence[StablePeriod] = ()
+    """Only the log has these, because a rollback rewrites the deployment's own history."""
+    trainings: Mapping[Version, RecordedTraining] = field(default_factory=dict)
+    gaps: Sequence[AuditGap] = ()
+
+    @property
+    def missing_attempts(self) -> int:
+        """The number of attempts that have expired."""
+        return max((one.number for one in self.attempts), default=0) - len(self.attempts)
+
+
+def read_releases(target: Target, name: str) -> Releases:
+    """Return what the API server or the state directory has.
+
+    Raises:
+        SpecError: The deployment does not exist.
+    """
+    rollouts = open_rollouts(target)
+    body = rollouts.find(name)
+    status = body.get("status") or {}
+    attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
+    objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))
+    mine = (one for one in objects if (one.get("spec") or {}).get("target") == name)
+    return Releases(
+        view=build_current_view(target, body),
+        stable=_to_version(status["stable"]) if status.get("stable") else None,
+        attempts=attempts,
+        activities=_sort(_describe_object(one, attempts) for one in mine),
+    )
+
+
+def add_logged_past(releases: Releases, source: AuditSource) -> Releases:
+    """Add what the audit log has. The log's version of an activity applies, so redactions do.
+
+    Raises:
+        LedgerError: The log cannot be read.
+    """
+    with open_trail(source, releases.view["name"]) as trail:
+        history = next(iter(trail.histories.values()))
+        older = {one.number: one for one in _list_logged_attempts(history)}
+        attempts = older | {one.number: one for one in releases.attempts}
+        ordered = [attempts[number] for number in sorted(attempts, reverse=True)]
+        models = {one.model for one in ordered}
+        origins = {one: trail.find_origin(one.digest, one.uri)[1] for one in models}
+        gaps = trail.list_gaps(None, None)
+    logged = (_describe_entry(one, ordered) for one in history.entries if one.kind in _OF_PEOPLE)
+    return replace(
+        releases,
+        attempts=ordered,
+        activities=_sort({one.id: one for one in (*releases.activities, *logged)}.values()),
+        periods=_list_periods(history)[::-1],
+        trainings={model: training for model, training in origins.items() if training},
+        gaps=gaps,
+    )
+
+
+def _list(rollouts: Rollouts, kind: Kind) -> Sequence[Object]:
+    try:
+        return rollouts.cluster.list(kind, rollouts.namespace)
+    except RefusedError as error:
+        warn(f"the list of activities may be incomplete: {error}")
+        return ()
+
+
+def _to_version(revision: Plain) -> Version:
+    uri = hide_passwords(revision.get("uri", ""))
+    name = revision.get("model") or format_model(uri)
+    return Version(name=name, uri=uri, digest=revision.get("digest", ""))
+
+
+def _to_attempt(number: int, revision: Plain, facts: Plain, ended: datetime | None) -> Attempt:
+    return Attempt(
+        number=number,
+        model=_to_version(revision),
+        outcome=facts.get("outcome", ""),
+        cause=facts.get("cause", ""),
+        peak_weight=facts.get("peakWeight", 0),
+        ended=ended,
+    )
+
+
+def _list_attempts(status: Plain) -> Iterator[Attempt]:
+    past = status.get("history", ())
+    for one in past:
+        ended = datetime.fromisoformat(one["endedAt"])
+        yield _to_attempt(one["number"], one["revision"], one, ended)
+    if status.get("candidate") and all(one["number"] != status["attempt"] for one in past):
+        facts = {"cause": status["message"], "peakWeight": status["traffic"]["peakWeight"]}
+        yield _to_attempt(status["attempt"], status["candidate"], facts, None)
+
+
+def _list_logged_attempts(history: DeploymentHistory) -> list[Attempt]:
+    """Return the outcomes since the last deletion, after which the numbers start again."""
+    found: list[Attempt] = []
+    for entry in history.entries:
+        if _is_deletion(entry):
+            found.clear()
+        elif entry.kind == AuditKind.VERDICT and (number := entry.data.get("attempt")):
+            if found and number < found[-1].number:  # the log missed the deletion
+                found.clear()
+            attempt = _to_attempt(number, entry.data, entry.data, entry.time)
+            found.append(replace(attempt, is_recent=False))
+    return found
+
+
+def _is_deletion(entry: AuditEntry) -> bool:
+    return entry.kind == AuditKind.DEPLOYMENT and bool(entry.data.get("deleted"))
+
+
+def _list_periods(history: DeploymentHistory) -> list[StablePeriod]:
+    periods: list[StablePeriod] = []
+    last = None
+    for entry in history.entries:
+        if entry.kind != AuditKind.TRAFFIC and not _is_deletion(entry):
+            continue
+        revisions = entry.data.get("revisions", ())
+        stable = next((_to_version(one) for one in revisions if one["role"] == "stable"), None)
+        if stable != last and last:
+            periods[-1] = replace(periods[-1], until=entry.time)
+        if stable != last and stable:
+            periods.append(StablePeriod(model=stable, since=entry.time, until=None))
+        last = stable
+    return periods
+
+
+def _describe_object(body: Object, attempts: Sequence[Attempt]) -> Activity:
+    metadata, facts = body["metadata"], {**body["spec"], **(body.get("status") or {})}
+    time = datetime.fromisoformat(facts.get("at") or metadata["creationTimestamp"])
+    return _describe(metadata["uid"], time, facts, attempts)
+
+
+def _describe_entry(entry: AuditEntry, attempts: Sequence[Attempt]) -> Activity:
+    facts = {**entry.data, "by": entry.actor, "digest": entry.digest}
+    activity = _describe(entry.id, entry.time, facts, attempts)
+    return replace(activity, what="Redacted") if entry.is_redacted else activity
+
+
+def _describe(uid: str, time: datetime, facts: Plain, attempts: Sequence[Attempt]) -> Activity:
+    digest, role = facts.get("digest", ""), facts.get("role")
+    names = (one.model.name for one in attempts if digest and one.model.digest == digest)
+    what = facts.get("verb") or facts.get("decision") or "Unknown action"
+    problem = facts.get("message", "")
+    if "verb" in facts:
+        results = {"Done": "", "Ignored": f"Ignored: {problem}"}
+        problem = results.get(facts.get("state", ""), "Not processed yet")
+    return Activity(
+        id=uid,
+        time=time,
+        by=facts.get("by", ""),
+        what=f"{what} as {role}" if role else what,
+        model=facts.get("model") or facts.get("revision") or next(names, shorten(digest)),
+        reason=facts.get("reason", ""),
+        problem=problem,
+    )
+
+
+def _sort(activities: Iterable[Activity]) -> list[Activity]:
+    return sorted(activities, key=lambda one: one.time)[::-1]

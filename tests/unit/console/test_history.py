@@ -1,0 +1,224 @@
+"""The history and audit screens, for a governed release in a simulated local installation."""
+
+import io
+import json
+import re
+import shlex
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime
+from zipfile import ZipFile
+
+import pytest
+from sluice.errors import NotFoundError
+from sluice.services.audit_trail import questions
+from sluice.services.audit_trail.browsing import archive_dossier, read_entry_page
+from sluice.services.audit_trail.trail import AuditSource
+from sluice.services.target import Target
+from sluice_console.screens import audit
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
+from sluice_ledger.audit import AuditEvent, AuditKind
+from sluice_ledger.sqlite.store import SqliteLedger
+from support.cli.command_line import sluice
+from support.console.client import Html, open_console
+from support.local.audited import AuditedLaptop
+from support.local.audited_site import build_site, continue_at, copy_site
+from support.local.simulated import NAME
+from support.rollout.clearance import OWNER, VALIDATOR
+
+PAGE = f"/deployments/default/{NAME}/history"
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory):
+    return build_site(tmp_path_factory.mktemp("site"))
+
+
+@pytest.fixture
+def site(made, tmp_path):
+    return copy_site(made, tmp_path)
+
+
+@pytest.fixture
+def console(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with open_console(Target()) as client:
+        yield client
+
+
+def run_command(site, text: str):
+    done = sluice(site.folder, *shlex.split(text.removesuffix("Copy"))[1:], "-o", "json")
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def test_the_history_has_the_attempts_models_metrics_and_people(site, console):
+    response = console.get(PAGE)
+    page = Html(response)
+    assert page["summary"].startswith("The stable model is churn/2")
+    for one in run_command(site, f"sluice rollout get {NAME}")["history"]:
+        row = page[f"attempt-{one['attempt']}"].lower()
+        assert all(str(one[key]).lower() in row for key in ("outcome", "cause", "peakWeight"))
+        assert f'href="/deployments/default/{NAME}?attempt={one["attempt"]}"' in response.text
+    assert re.search(r"churn/2 .* Since .* churn/1 was stable for \d+ seconds", page["served"])
+    metrics = site.package.metrics["metrics"]
+    assert f"churn/2 {metrics['roc_auc']:.3g} churn/1 no data" in page["quality"]
+    assert (
+        f"churn/2 {metrics['accuracy']:.3g}" in console.read(f"{PAGE}?metric=accuracy")["quality"]
+    )
+    assert page["activities"].count("PromoteFull churn/2 Month end") == 1
+    assert f"{VALIDATOR} Approve as Validator churn/2 Checked <b>by group</b>" in page["activities"]
+
+
+def test_the_history_keeps_the_recent_past_without_the_ledger_and_the_registry(site, console):
+    (site.folder / ".sluice/ledger.db").write_text("not a database, so it is unavailable")
+    page = console.read(PAGE)
+    assert all(one in page for one in ("no-log", "no-registry", "attempt-1", "attempt-2"))
+    assert all(one in page["activities"] for one in ("Month end", VALIDATOR))
+    assert "was not exported" in Html(console.submit(page, "dossier"))["notice"]
+    assert "cannot be read" in Html(console.get("/audit"))["problem"]
+
+
+def test_expired_attempts_come_from_the_log_but_not_those_of_a_deleted_deployment(
+    console, tmp_path
+):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice")
+    laptop.deploy("1")
+    assert "no-history" in console.read(PAGE)
+    for version in "1234":
+        laptop.deploy(version, strategy={"type": "Immediate"}, revisionHistoryLimit=2)
+        laptop.until_stable(version)
+    response = console.get(PAGE)
+    assert all(f"attempt-{number}" in Html(response) for number in "1234")
+    assert re.findall(r"\?attempt=(\d)", response.text) == ["4", "3"]
+    assert "last 3 of 4" in console.read(f"{PAGE}?rows=3")["attempts"]
+
+    laptop.run(1).home.delete(NAME)
+    laptop.run(5).deploy("5").until_stable("5").run(1)
+    page = console.read(PAGE)
+    assert ("churn/5" in page["attempt-1"], "attempt-2" in page) == (True, False)
+    assert "churn/4 was stable for" in page["served"]
+
+
+def test_an_undone_promotion_is_one_attempt_but_its_model_did_serve(console, tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice").deploy("1").until_stable("1")
+    laptop.deploy("2", rollback={"bake": "10m"}).until(Phase.PROGRESSING)
+    assert "not yet" in console.read(PAGE)["attempt-2"]
+    laptop.until(Phase.BAKING).run(1).home.ask(NAME, ActionVerb.UNDO, laptop.status.stable.name, "")
+    assert "Not processed yet" in console.read(PAGE)["activities"]
+    laptop.until(Phase.ROLLED_BACK).run(1)
+    page = console.read(PAGE)
+    assert "Undone" in page["attempt-2"]
+    assert re.findall(r"churn/\d", page["served"]) == ["churn/1", "churn/2", "churn/1"]
+
+
+def test_a_redacted_entry_is_a_gap_and_its_text_is_not_shown(site, console):
+    laptop = continue_at(site)
+    with SqliteLedger(laptop.ledger_file) as ledger:
+        (action,) = laptop.read_log(AuditKind.ACTION)
+        ledger.redact_audit([action.sequence], actor=OWNER, reason="It names a customer")
+    for path in (PAGE, "/audit?question=exceptions", "/audit?question=log"):
+        page = console.read(path)
+        assert "was redacted" in page["gaps"]
+        assert "Month end" not in page["content"]
+
+
+def test_the_downloaded_dossier_verifies_offline(site, console):
+    page = console.read(PAGE)
+    assert console.submit(page, "dossier", csrf="").status_code == 403
+    ZipFile(io.BytesIO(console.submit(page, "dossier").content)).extractall(site.folder / "out")
+    folder = site.folder / "out" / f"{NAME}-dossier"
+    command = json.loads((folder / "dossier.json").read_text())["record"]["command"]
+    assert sluice(folder, *shlex.split(command)[1:]).returncode == 0
+    exported = run_command(site, "sluice" + page["export"].rpartition(" sluice")[2])
+    assert exported["files"] == sorted(one.name for one in folder.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("query", "conclusion", "facts"),
+    [
+        ("", "1 deployment in the inventory", (OWNER, "Medium", "churn/2 stable 100%", VALIDATOR)),
+        ("question=at&time=2026-01-01", "1 deployment had", ("stable 80%", "candidate 20%")),
+        ("question=request&id=r1", "churn/2 responded", ("run-2", "Checked <b>by group</b>")),
+        ("question=model&model=churn/2", "This model is in", (f"{OWNER} (trainer)", "TwoPeople")),
+        ("question=exceptions&since=2026-01-01", "The log has 2 exceptions", ("Month end",)),
+        ("question=log&kind=approval&deployment=churn", "2 entries", ("<b>by group</b>",)),
+    ],
+)
+def test_each_question_is_answered_and_shows_its_command(site, console, query, conclusion, facts):
+    page = console.read(f"/audit?{query}")
+    assert page["conclusion"].startswith(conclusion)
+    assert [one for one in facts if one not in page["answer"]] == []
+    assert not re.search("complian|complies|conforms", page["content"], re.IGNORECASE)
+    assert run_command(site, page["command"])
+
+
+def test_the_pages_of_the_log_have_each_entry_once(site, console, monkeypatch):
+    monkeypatch.setattr(audit, "PAGE_ROWS", 8)
+    numbers, address = [], ["/audit?question=log&deployment=churn"]
+    while address:
+        text = console.get(address[0].replace("&amp;", "&")).text
+        numbers += map(int, re.findall(r'data-label="Entry"[^>]*>(\d+)', text))
+        address = re.findall(r'id="next" href="([^"]+)"', text)
+    entries = run_command(site, "sluice audit log --deployment churn --limit 0")
+    assert len(numbers) > 8
+    assert numbers == [one["sequence"] for one in reversed(entries)]
+
+
+@pytest.mark.usefixtures("site")
+def test_a_gap_is_marked_and_bad_input_stays_in_the_form(console):
+    assert "no entries from before" in console.read("/audit?question=at&time=2025-06-01")["gaps"]
+    for query, status, words in (
+        ("at&time=<soon>", 400, "is not a time"),
+        ("request&id=<soon>", 404, "no prediction"),
+        ("model&model=<soon>", 404, "no digest"),
+        ("exceptions&deployment=<soon>", 404, "no deployment"),
+    ):
+        response = console.get(f"/audit?question={query}")
+        assert (response.status_code, words in Html(response)["problem"]) == (status, True)
+        assert 'value="&lt;soon&gt;"' in response.text
+    for path in ("/audit?question=other", "/audit?namespace=other", PAGE.replace(NAME, "other")):
+        console.read(path, 404)
+
+
+def test_the_log_is_verified_only_on_request(site, console):
+    assert "verification" not in console.read("/audit?question=verify")
+    response = console.get("/audit?question=verify&run=1")
+    assert 'data-refresh="0"' in response.text
+    assert 'class="notice unknown headline" id="verification"' in response.text
+    page = Html(response)
+    assert f"in {run_command(site, page['command'])['entries']} entries" in page["verification"]
+    with closing(sqlite3.connect(site.folder / ".sluice/ledger.db", isolation_level=None)) as raw:
+        triggers = raw.execute("SELECT name FROM sqlite_master WHERE type = 'trigger'").fetchall()
+        for (trigger,) in triggers:
+            raw.execute(f"DROP TRIGGER {trigger}")
+        raw.execute("UPDATE audit_body SET body = replace(body, 'Month end', 'Routine')")
+    assert "did not pass" in console.read("/audit?question=verify&run=1")["verification"]
+
+
+def test_a_confined_source_has_nothing_of_other_namespaces(site):
+    digest = f"sha256:{'f' * 64}"
+    event = AuditEvent(
+        id="foreign",
+        time=datetime.now(UTC),
+        kind=AuditKind.TRAINING,
+        actor="foreign@example.com",
+        namespace="other",
+        digest=digest,
+        data={"data": {}},
+    )
+    home = site.folder / ".sluice"
+    with SqliteLedger(home / "ledger.db") as ledger:
+        ledger.append_audit([event])
+    source = AuditSource(target=Target(home=home), workspace=site.folder / "build/sluice")
+    assert questions.trace_model(source, digest).training.trainers == (event.actor,)
+
+    confined = replace(source, namespace="default")
+    with pytest.raises(NotFoundError):
+        questions.trace_model(confined, digest)
+    entries = read_entry_page(confined, questions.EntryFilter()).entries
+    assert {one.namespace for one in entries} == {"default"}
+    with ZipFile(io.BytesIO(archive_dossier(confined, NAME))) as archive:
+        assert not any(b"foreign" in archive.read(one) for one in archive.namelist())
