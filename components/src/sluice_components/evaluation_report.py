@@ -4,6 +4,7 @@ No number is NaN or infinite. A metric that cannot be measured is omitted, and a
 requires it gives the reason.
 """
 
+import math
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeVar
@@ -20,6 +21,7 @@ from sluice_components.row_sample import RowSample
 
 NOT_MEASURED: Final = "\N{EN DASH}"
 """The placeholder for a missing value in tables."""
+Z95: Final = 1.959963984540054
 
 
 def _is_absent(value: object) -> bool:
@@ -86,6 +88,19 @@ class Importance(ReportModel):
     """Standard deviation over the repeats."""
     is_measured: bool = Field(default=True, exclude_if=bool)
     """False if the feature is constant in the hold-out or in training, which always gives 0."""
+
+
+def wilson_interval(right: int, rows: int) -> tuple[float, float]:
+    """Return the 95% Wilson interval of a proportion.
+
+    Source: Wilson (1927), Probable inference, the law of succession, and statistical inference.
+    """
+    share, square = right / rows, Z95**2
+    middle = (share + square / (2 * rows)) / (1 + square / rows)
+    spread = (
+        Z95 * math.sqrt(share * (1 - share) / rows + square / (4 * rows**2)) / (1 + square / rows)
+    )
+    return max(0.0, middle - spread), min(1.0, middle + spread)
 
 
 class Score(NamedTuple):

@@ -46,7 +46,12 @@ def made(folder: Path, project: Project) -> PackageInputs:
         rows, features=features, target=target, estimator=project.estimator, seed=project.seed
     )
     config = EvaluationConfig(
-        target=target, features=features.names, acceptance=project.acceptance, seed=project.seed
+        target=target,
+        features=features.names,
+        acceptance=project.acceptance,
+        slices=project.slices,
+        protected=project.protected,
+        seed=project.seed,
     )
     tables = (LabelledRows(frame=f, digest=d) for f, d in zip((rows, held), digests, strict=True))
     return PackageInputs(

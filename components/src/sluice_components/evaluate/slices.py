@@ -11,7 +11,7 @@ from scipy.stats import t
 from sluice_package.segments import MAX_VALUES, MISSING, OTHER, name_ranges
 
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluation_report import Group, RegressionGroup, Slice
+from sluice_components.evaluation_report import Group, RegressionGroup, Slice, wilson_interval
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
@@ -24,7 +24,6 @@ MOST_GROUPS: Final = MAX_VALUES
 """The maximum number of values shown. The rest are combined into one group."""
 LEAST_ROWS: Final = 30
 """Smaller groups are shown but excluded from gaps, because they are too noisy."""
-Z95: Final = 1.959963984540054
 
 
 def slice_by(column: str, values: "pd.Series[Any]", predictions: AnyPredictions) -> Slice:
@@ -41,19 +40,6 @@ def slice_by(column: str, values: "pd.Series[Any]", predictions: AnyPredictions)
     if len(order) > MOST_GROUPS:
         groups.append(_measure_group(OTHER, predictions.at((~names.isin(shown)).to_numpy())))
     return Slice(column=column, groups=tuple(groups), gaps=_find_gaps(groups))
-
-
-def wilson_interval(right: int, rows: int) -> tuple[float, float]:
-    """Return the 95% Wilson interval of a proportion.
-
-    Source: Wilson (1927), Probable inference, the law of succession, and statistical inference.
-    """
-    share, square = right / rows, Z95**2
-    middle = (share + square / (2 * rows)) / (1 + square / rows)
-    spread = (
-        Z95 * np.sqrt(share * (1 - share) / rows + square / (4 * rows**2)) / (1 + square / rows)
-    )
-    return float(max(0.0, middle - spread)), float(min(1.0, middle + spread))
 
 
 def name_groups(values: "pd.Series[Any]") -> "pd.Series[Any]":

@@ -8,7 +8,8 @@ from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluate.curves import calibration, class_reports, roc_curves
 from sluice_components.evaluate.importance import importances
 from sluice_components.evaluate.plots import confusion_plot
-from sluice_components.evaluate.slices import MISSING, OTHER, slice_by, wilson_interval
+from sluice_components.evaluate.slices import MISSING, OTHER, slice_by
+from sluice_components.evaluation_report import wilson_interval
 from sluice_components.holdout_predictions import class_texts, find_classes, predict_holdout
 from sluice_components.model_inputs import select_inputs, select_target
 from sluice_components.project.config import Acceptance, Metric

@@ -57,18 +57,21 @@ def _is_return(body: Object, model: Model) -> bool:
 
 def fetch_attestations(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:
     """Build a model's attestations from its package. If that fails, warn and return none."""
+    try:
+        return build_from_package(target, model, workspace)
+    except KNOWN_ERRORS as error:
+        _warn_unattached(target, model, error)
+        return []
+
+
+def build_from_package(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:
+    """Build a model's attestations from its package, without loading the model."""
     from sluice.services.attestations import build_attestations  # noqa: PLC0415 - slow to import
     from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
     endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
-    try:
-        with open_registry(
-            target, (endpoint and endpoint.workspace) or workspace, None
-        ) as registry:
-            return build_attestations(model.uri, registry, model.digest)
-    except KNOWN_ERRORS as error:
-        _warn_unattached(target, model, error)
-        return []
+    with open_registry(target, (endpoint and endpoint.workspace) or workspace, None) as registry:
+        return build_attestations(model.uri, registry, model.digest)
 
 
 def submit(

@@ -1,5 +1,6 @@
 """Records a person's decision about exactly the model and rollout policy that they saw."""
 
+import hashlib
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -39,6 +40,8 @@ class Intent:
     reason: str
     lifetime: timedelta | None
     by: str
+    after: str | None = None
+    """The name of the last decision that the person saw. If set, a repeat is stored only once."""
 
 
 def parse_intent(  # noqa: PLR0913 - the options are keywords
@@ -49,6 +52,7 @@ def parse_intent(  # noqa: PLR0913 - the options are keywords
     reason: str,
     expires: str | timedelta | None = None,
     by: str | None = None,
+    after: str | None = None,
 ) -> Intent:
     """Validate the arguments of a decision, and determine who makes it.
 
@@ -76,6 +80,7 @@ def parse_intent(  # noqa: PLR0913 - the options are keywords
         reason=reason.strip(),
         lifetime=_parse_lifetime(expires, is_override=decision == ApprovalDecision.OVERRIDE),
         by=_identify(target, by),
+        after=after,
     )
 
 
@@ -193,6 +198,18 @@ def record_decision(target: Target, request: ApprovalRequest, intent: Intent) ->
     return DecisionResult(decision=decision, counted=is_counted(body), unmet=unmet)
 
 
+def is_recorded(request: ApprovalRequest, intent: Intent) -> bool:
+    """Return whether this is a repeat of a decision that the request already lists."""
+    name = _choose_name(request, intent)
+    return any((one.name, one.by) == (name, intent.by) for one in request.decisions)
+
+
+def _choose_name(request: ApprovalRequest, intent: Intent) -> str:
+    seed = uuid4() if intent.after is None else (request.digest, request.policy_digest, intent)
+    suffix = hashlib.sha256(ascii(seed).encode()).hexdigest()[:10]
+    return f"{request.deployment}-{intent.decision.lower()}-{suffix}"
+
+
 def _build_approval(request: ApprovalRequest, intent: Intent) -> ModelApproval:
     # The API server compares an override's expiry with its creation time, in whole seconds.
     expires = intent.lifetime and datetime.now(UTC).replace(microsecond=0) + intent.lifetime
@@ -206,7 +223,7 @@ def _build_approval(request: ApprovalRequest, intent: Intent) -> ModelApproval:
         "expires": expires.isoformat() if expires else None,
         "by": intent.by,
     }
-    name = f"{request.deployment}-{intent.decision.lower()}-{uuid4().hex[:10]}"
+    name = _choose_name(request, intent)
     kind = {"apiVersion": MODEL_APPROVAL.api_version, "kind": MODEL_APPROVAL.kind}
     parsed = parse_governance({**kind, "metadata": {"name": name}, "spec": spec})
     assert isinstance(parsed, ModelApproval)
@@ -222,6 +239,10 @@ def _store(place: Namespace, approval: ModelApproval, intent: Intent) -> ModelAp
         role = intent.role.lower() if intent.role else "emergency"
         advice = f"{intent.by} may not create ModelApprovals; this requires the role sluice-{role}"
         raise ForbiddenError(denial if is_denied else advice, code=error.code) from error
+    except SpecError:  # a simultaneous repeat has the same name, but may expire a second later
+        stored = api.get(MODEL_APPROVAL, namespace, approval.metadata.name)
+        if intent.after is None or not stored or stored["spec"]["by"] != intent.by:
+            raise
     return ModelApproval.model_validate(api.get(MODEL_APPROVAL, namespace, approval.metadata.name))
 
 

@@ -15,7 +15,7 @@ from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.governance import TrustedKey
 from sluice_core.api.load import parse
 from sluice_core.api.scalars import format_duration
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
 from sluice_core.governance.approvals import get_sequence
@@ -30,6 +30,7 @@ from sluice_kube.resources import (
 )
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
 
 from sluice.services.approvals.attach import fetch_attestations, submit
 from sluice.services.approvals.evidence import build_evidence
@@ -123,7 +124,7 @@ def list_requests(target: Target) -> list[ApprovalRequest]:
     bodies = place.rollouts.cluster.list(MODEL_DEPLOYMENT, place.rollouts.namespace)
     _warn_if_stale(place, bodies)
     return [
-        _build_request(place, body, subject)
+        build_request(place, body, subject)
         for body in bodies
         for subject in _list_subjects(place, body)
         if not all(one.met for one in subject.conditions)
@@ -159,7 +160,7 @@ def read_request(
         if attach and submit(target, place.rollouts, subject.model, found):
             _wait_for_assessment(place, body, subject)
             body, subject = read_subject(place, name, stable=stable)
-    return _build_request(place, body, subject)
+    return build_request(place, body, subject)
 
 
 def attach_missing(target: Target, request: ApprovalRequest, workspace: Path) -> None:
@@ -284,7 +285,8 @@ def list_missing_sign_off(body: Object, digest: str) -> tuple[Condition, ...]:
     return (Condition(name=_SIGN_OFF, met=False, message=status["message"]),)
 
 
-def _build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalRequest:
+def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalRequest:
+    """Return the request for one model of a deployment, with the evidence that is attached."""
     name, governance, model = name_of(body), get_governance(body), subject.model
     stated, revision = body["spec"].get("governance") or {}, body["status"].get("stable")
     serving = revision and Model(uri=revision["uri"], digest=revision.get("digest", ""))
@@ -372,6 +374,9 @@ def _list_settings(spec: Spec) -> Iterator[tuple[str, str]]:
     for gate in spec.gates:
         verdicts = f"Harm if it {describe_harm(gate)}; Safe if it {describe_safety(gate)}"
         yield f"gate {gate.name}", f"{gate.role}: {verdicts}"
+    builtin = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric)).gates[len(spec.gates) :]
+    if builtin:  # their names are the same for a regression
+        yield "built-in guardrails", ", ".join(gate.name for gate in builtin)
     for name, value in spec.to_dict().items():
         if name not in (*UNBOUND_FIELDS, *_DESCRIBED):
             yield name, json.dumps(value)

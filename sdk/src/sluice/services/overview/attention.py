@@ -192,6 +192,7 @@ class Inspection:
 
     def _check_rollback(self) -> Iterator[Finding]:
         status = self._status
+        ending: Object
         if retreat := status.get("retreat"):
             if retreat["outcome"] not in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
                 return
