@@ -57,7 +57,7 @@ def test_every_row_is_in_training_or_held_out(laptop):
 
 
 def test_the_report_and_the_verdict_are_written(laptop):
-    assert "<svg" in laptop.first.artifacts["report"].read_text()
+    assert "<figure" in laptop.first.artifacts["report"].read_text()
     assert_message(laptop.first.artifacts["verdict"].read_text().splitlines()[0])
 
 

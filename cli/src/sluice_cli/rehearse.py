@@ -33,7 +33,7 @@ def run_rehearsal(file: Path, options: RehearseOptions, html: Path | None, outpu
     finished = _run_trials(rehearsal)
     report = rehearsal.build_report()
     if html is not None:
-        from sluice.services.rehearse.page import write_report  # noqa: PLC0415 - imports matplotlib
+        from sluice.services.rehearse.page import write_report  # noqa: PLC0415 - slow to import
 
         write_report(html, report)
         err_console.print(f"wrote {html}")

@@ -6,7 +6,6 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
-import matplotlib as mpl
 import pytest
 import sluice
 import yaml
@@ -64,11 +63,11 @@ def test_a_file_a_dict_and_a_name_are_rehearsed_like_the_command(client, tmp_pat
     assert client.rehearse("churn", **SMALL) == found
 
 
-def test_the_page_of_a_rehearsal_keeps_the_style_of_other_plots(client, tmp_path):
-    with mpl.rc_context({"font.size": 17, "svg.hashsalt": None}):
-        client.rehearse(POLICY, **SMALL).to_html("page.html")
-        assert (mpl.rcParams["font.size"], mpl.rcParams["svg.hashsalt"]) == (17, None)
-    assert (tmp_path / "page.html").read_text().count("<svg") == 3
+def test_the_page_of_a_rehearsal_has_its_outcome_above_the_charts(client, tmp_path):
+    client.rehearse(POLICY, **SMALL).to_html("page.html")
+    assert (tmp_path / "page.html").read_text().partition('id="conclusion"')[2].count(
+        "<figure"
+    ) == 3
 
 
 @pytest.mark.integration

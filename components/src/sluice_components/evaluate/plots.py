@@ -1,7 +1,9 @@
-"""Renders the report's plots as SVG. The output is deterministic and needs no display."""
+"""The plots that the shared charts cannot draw, as SVG. The output is deterministic."""
 
+import base64
 import io
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 import matplotlib as mpl
@@ -10,20 +12,11 @@ from matplotlib.backends.backend_svg import FigureCanvasSVG
 from matplotlib.figure import Figure
 from matplotlib.layout_engine import ConstrainedLayoutEngine
 
-from sluice_components.evaluate.curves import select_weakest
-from sluice_components.evaluation_report import (
-    CalibrationBin,
-    Evaluation,
-    Importance,
-    Points,
-    RocCurve,
-    Slice,
-)
+from sluice_components.evaluation_report import Evaluation, Points, Slice
 
 INK: Final = "#1f2937"
 FAINT: Final = "#9ca3af"
-COLOURS: Final = ("#2563eb", "#d97706", "#059669", "#dc2626", "#7c3aed", "#0891b2")
-MOST_BARS: Final = 20
+COLOURS: Final = ("#2563eb", "#d97706")
 MOST_CLASSES_IN_CELLS: Final = 12
 LONGEST_LABEL: Final = 32
 """The maximum label length in characters. Longer labels would crowd out the plot."""
@@ -49,6 +42,20 @@ STYLE: Final = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class Picture:
+    """A plot that the report shows as an image, on white in both colour schemes."""
+
+    title: str
+    description: str
+    svg: str
+
+    @property
+    def address(self) -> str:
+        """The image as a data URL, which keeps its styles and IDs apart from those of the page."""
+        return f"data:image/svg+xml;base64,{base64.b64encode(self.svg.encode()).decode()}"
+
+
 def confusion_plot(classes: Sequence[str], table: Sequence[Sequence[int]]) -> str:
     """Plot the confusion matrix, coloured by the share of each true class."""
     counts = np.asarray(table, dtype=float)
@@ -69,45 +76,6 @@ def confusion_plot(classes: Sequence[str], table: Sequence[Sequence[int]]) -> st
 
     height = side + 0.6 + (label_inches if upright else 0)
     return _render_svg(draw, width=side + 0.6 + label_inches, height=height)
-
-
-def roc_plot(curves: Sequence[RocCurve]) -> str:
-    """Plot ROC curves, with the diagonal of a random classifier."""
-    shown = select_weakest(curves, len(COLOURS))
-    title = "class" if len(shown) == len(curves) else f"the {len(shown)} weakest classes"
-
-    def draw(axes: Any) -> None:
-        axes.plot([0, 1], [0, 1], color=FAINT, linestyle=":", label="random")
-        for colour, curve in zip(COLOURS, shown, strict=False):
-            axes.plot(
-                curve.false_positive_rate,
-                curve.true_positive_rate,
-                color=colour,
-                label=_shorten(curve.name),
-            )
-        axes.set(xlabel="false positive rate", ylabel="true positive rate", aspect="equal")
-        axes.legend(frameon=False, loc="lower right", title=title, fontsize=8)
-
-    return _render_svg(draw, width=4.4, height=4.0)
-
-
-def calibration_plot(bins: Sequence[CalibrationBin]) -> str:
-    """Plot observed frequency against predicted probability. The diagonal is ideal."""
-
-    def draw(axes: Any) -> None:
-        highest = max(1e-3, *(max(one.stated, one.observed) for one in bins)) * 1.05
-        axes.plot([0, highest], [0, highest], color=FAINT, linestyle=":", label="ideal")
-        axes.plot(
-            [one.stated for one in bins],
-            [one.observed for one in bins],
-            color=COLOURS[0],
-            marker="o",
-            label="10% of the rows per point",
-        )
-        axes.set(xlabel="predicted probability", ylabel="observed share", aspect="equal")
-        axes.legend(frameon=False, loc="upper left", fontsize=8)
-
-    return _render_svg(draw, width=4.4, height=4.0)
 
 
 def actual_plot(points: Points) -> str:
@@ -144,26 +112,6 @@ def _scatter(axes: Any, points: Points) -> None:
     axes.scatter(points.x, points.y, s=size, color=COLOURS[0], alpha=0.6, linewidths=0)
 
 
-def importance_plot(importances: Sequence[Importance], metric: str) -> str:
-    """Plot the permutation importances with their standard deviations."""
-    shown = list(importances[:MOST_BARS])[::-1]
-
-    def draw(axes: Any) -> None:
-        axes.barh(
-            range(len(shown)),
-            [one.mean for one in shown],
-            xerr=[one.deviation for one in shown],
-            color=COLOURS[0],
-            ecolor=INK,
-            height=0.65,
-            tick_label=[_shorten(one.feature) for one in shown],
-        )
-        axes.axvline(0, color=FAINT, linewidth=0.8)
-        axes.set(xlabel=f"drop in {metric} when shuffled")
-
-    return _render_svg(draw, width=5.6, height=1.1 + 0.28 * len(shown))
-
-
 def slice_plot(part: Slice, overall: float) -> str:
     """Plot each group's score with its 95% interval, next to the overall score."""
     groups = part.groups[::-1]
@@ -186,23 +134,21 @@ def slice_plot(part: Slice, overall: float) -> str:
     return _render_svg(draw, width=5.6, height=1.1 + 0.28 * len(groups))
 
 
-def draw_plots(found: Evaluation) -> tuple[tuple[str, str], ...]:
-    """Return the title and SVG of every plot that applies to this evaluation."""
-    plots = []
+def draw_pictures(found: Evaluation) -> list[Picture]:
+    """Return every plot that applies to this evaluation, except those of slices."""
+    pictures = []
     if found.actual:
-        plots.append(("Predicted and actual", actual_plot(found.actual)))
+        text = "Actual against predicted values"
+        pictures.append(Picture("Predicted and actual", text, actual_plot(found.actual)))
     if found.residuals:
-        margin = found.interval.margin if found.interval else None
-        plots.append(("Residuals", residual_plot(found.residuals, margin)))
+        svg = residual_plot(found.residuals, found.interval.margin if found.interval else None)
+        pictures.append(Picture("Residuals", "Errors against predicted values", svg))
     if found.classes:
-        plots.append(("Confusion matrix", confusion_plot(found.classes, found.confusion)))
-    if found.roc:
-        plots.append(("ROC", roc_plot(found.roc)))
-    if found.calibration:
-        plots.append(("Calibration", calibration_plot(found.calibration)))
-    title = f"Permutation importance ({found.importance_metric})"
-    plots.append((title, importance_plot(found.importances, found.importance_metric)))
-    return tuple(plots)
+        correct = sum(row[index] for index, row in enumerate(found.confusion))
+        text = f"Actual against predicted classes: {correct:,} of {found.rows:,} rows are correct"
+        svg = confusion_plot(found.classes, found.confusion)
+        pictures.append(Picture("Confusion matrix", text, svg))
+    return pictures
 
 
 def _shorten(name: str) -> str:

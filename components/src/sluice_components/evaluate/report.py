@@ -1,17 +1,16 @@
 """Renders the evaluation as a self-contained HTML report and a Markdown verdict."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from html import escape
-from importlib.resources import files
-from string import Template
-from typing import Final
+from collections.abc import Mapping, Sequence
 
-from sluice_components.evaluate.plots import draw_plots, slice_plot
+from sluice_ui.environment import load_environment
+
+from sluice_components.evaluate.charts import list_charts
+from sluice_components.evaluate.plots import Picture, draw_pictures, slice_plot
 from sluice_components.evaluate.slices import LEAST_ROWS
 from sluice_components.evaluation_report import (
     ChampionResult,
-    CheckResult,
+    Comparison,
     Evaluation,
     FeatureSelection,
     RuleResult,
@@ -23,30 +22,34 @@ from sluice_components.evaluation_report import (
 )
 from sluice_components.markdown import escape_markdown, format_table
 
-PASSED: Final = "passed"
-FAILED: Final = "failed"
+Table = tuple[Sequence[str], Sequence[Sequence[str]]]
+"""A header and its rows."""
 
 
 def html_report(found: Evaluation, title: str) -> str:
     """Render the verdict, rules, metrics, plots, slices and protected groups as HTML."""
-    template = Template((files(__package__) / "report.html").read_text(encoding="utf-8"))
-    return template.substitute(
-        title=escape(title),
-        verdict_class=PASSED if found.accepted else FAILED,
-        verdict=escape(verdict(found)),
-        warnings="".join(_paragraph("warning", line) for line in _warnings(found))
-        + "".join(_paragraph("note", note) for note in found.notes),
-        facts=escape(_facts(found)),
-        acceptance=_acceptance_table(found.acceptance),
-        champion=_champion_paragraph(found),
-        checks=_check_paragraphs(found.checks),
-        metrics=_table(*tabulate_metrics(found)),
-        classes=_class_table(found) if found.classes else _interval_table(found),
-        plots="".join(_figure(name, svg) for name, svg in draw_plots(found)),
-        slices=_slices("Slices", found.slices, found.metrics),
-        protected=_slices("Protected groups", found.protected, found.metrics)
-        + _selection_section(found.selection)
-        + _search_section(found.search),
+    template = load_environment("sluice_components").get_template("evaluate/report.html")
+    slices = {"Slices": found.slices, "Protected groups": found.protected}
+    return template.render(
+        title=title,
+        found=found,
+        facts=_facts(found),
+        warnings=_warnings(found),
+        champion=_champion_table(found.champion),
+        champion_state=_name_champion_state(found.champion),
+        metrics=tabulate_metrics(found),
+        details=_class_table(found) if found.classes else _interval_table(found),
+        pictures=draw_pictures(found),
+        charts=list_charts(found),
+        slices={
+            heading: [_slice(part, found.metrics) for part in parts]
+            for heading, parts in slices.items()
+        },
+        least_rows=LEAST_ROWS,
+        selection=_selection_table(found.selection) if found.selection else None,
+        search=_search_table(found.search) if found.search else None,
+        format_sentence=_sentence,
+        format_rule_value=_value,
     )
 
 
@@ -86,40 +89,27 @@ def _facts(found: Evaluation) -> str:
     )
 
 
-def _acceptance_table(outcomes: Sequence[RuleResult]) -> str:
-    if not outcomes:
-        return "<p>The project has no acceptance rules.</p>"
-    rows = [(o.rule, _value(o), PASSED if o.passed else FAILED, o.reason) for o in outcomes]
-    return _table(("rule", "value", "met", "reason"), rows)
-
-
-def _champion_paragraph(found: Evaluation) -> str:
-    standing = found.champion
-    state = PASSED if standing.passed else FAILED
+def _name_champion_state(standing: Comparison) -> str:
+    """Return the word for the badge, or "" if the model passes without a comparison."""
     if standing.standing is ChampionResult.INCONCLUSIVE:
-        state = "warning"
-    text = _paragraph(state, _sentence(standing.describe()))
-    if standing.value is not None:
-        facts = (
-            ("new", format_metric(standing.value)),
-            ("champion", f"{format_metric(standing.champion_value)} ({standing.champion[:19]}…)"),
-            ("gain", f"{standing.difference:+.4f} in [{standing.low:+.4f}, {standing.high:+.4f}]"),
-            ("method", standing.method),
-        )
-        text += _table(("", standing.metric), facts)
-    return text
+        return "inconclusive"
+    if not standing.passed:
+        return "failed"
+    return "passed" if standing.standing is ChampionResult.NOT_WORSE else ""
 
 
-def _check_paragraphs(checks: Sequence[CheckResult]) -> str:
-    if not checks:
-        return ""
-    return "<h2>Checks</h2>" + "".join(
-        f"<h3>{escape(_capitalize(one.name))}</h3>" + _paragraph(one.state, _sentence(one.reason))
-        for one in checks
+def _champion_table(standing: Comparison) -> Table | None:
+    if standing.value is None:
+        return None
+    return ("comparison", standing.metric), (
+        ("new", format_metric(standing.value)),
+        ("champion", f"{format_metric(standing.champion_value)} ({standing.champion[:19]}…)"),
+        ("gain", f"{standing.difference:+.4f} in [{standing.low:+.4f}, {standing.high:+.4f}]"),
+        ("method", standing.method),
     )
 
 
-def _class_table(found: Evaluation) -> str:
+def _class_table(found: Evaluation) -> Table:
     rows = [
         (
             one.name,
@@ -129,22 +119,17 @@ def _class_table(found: Evaluation) -> str:
         )
         for one in found.per_class
     ]
-    return _table(("class", "rows", "precision", "recall"), rows)
+    return ("class", "rows", "precision", "recall"), rows
 
 
-def _selection_section(selection: FeatureSelection | None) -> str:
-    if selection is None:
-        return ""
+def _selection_table(selection: FeatureSelection) -> Table:
     rows = [
         (one.column, "kept" if one.kept else "dropped", one.reason) for one in selection.columns
     ]
-    note = "Features were selected by cross-validation on the training rows only."
-    return f"<h2>Features</h2><p>{note}</p>{_table(('feature', '', 'reason'), rows)}"
+    return ("feature", "result", "reason"), rows
 
 
-def _search_section(search: Search | None) -> str:
-    if search is None:
-        return ""
+def _search_table(search: Search) -> Table:
     rows = [
         (
             f"{rank}. {one.estimator.rpartition('.')[2]}",
@@ -157,32 +142,22 @@ def _search_section(search: Search | None) -> str:
         for rank, one in enumerate(search.trials, 1)
     ]
     header = ("trial", "parameters", search.metric.replace("_", " "), "folds", "seconds", "error")
-    note = (
-        "Scored by cross-validation on the training rows; the best was then fitted on all of them."
-    )
-    return f"<h2>Search</h2><p>{note}</p>{_table(header, rows)}"
+    return header, rows
 
 
-def _interval_table(found: Evaluation) -> str:
+def _interval_table(found: Evaluation) -> Table | None:
     if found.interval is None:
-        return ""
+        return None
     facts = (
         ("target coverage", f"{found.interval.coverage:.1%}"),
         ("coverage on the hold-out", f"{found.metrics['interval_coverage']:.1%}"),
         ("bounds", f"the prediction ± {format_value(found.interval.margin)}"),
         ("method", f"split conformal, on {found.interval.rows:,} training rows"),
     )
-    return _table(("prediction interval", ""), facts)
+    return ("prediction interval", "value"), facts
 
 
-def _slices(title: str, parts: Sequence[Slice], overall: Mapping[str, float]) -> str:
-    if not parts:
-        return ""
-    note = f"Gaps are between groups of at least {LEAST_ROWS} rows."
-    return f"<h2>{title}</h2><p>{note}</p>" + "".join(_slice(part, overall) for part in parts)
-
-
-def _slice(part: Slice, overall: Mapping[str, float]) -> str:
+def _slice(part: Slice, overall: Mapping[str, float]) -> tuple[Picture, Table]:
     score = part.groups[0].score.name
     names = sorted({name for group in part.groups for name in group.metrics})
     header = ("value", "rows", *(name.replace("_", " ") for name in (score, *names)))
@@ -196,23 +171,8 @@ def _slice(part: Slice, overall: Mapping[str, float]) -> str:
         for group in part.groups
     ]
     gap = ("largest gap", "", *(format_metric(part.gaps.get(name)) for name in (score, *names)))
-    figure = _figure(part.column, slice_plot(part, overall[score]))
-    return f"<section>{figure}{_table(header, [*rows, gap])}</section>"
-
-
-def _figure(title: str, svg: str) -> str:
-    return f"<figure><figcaption>{escape(title)}</figcaption>{svg}</figure>"
-
-
-def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    head = "".join(f"<th>{escape(cell)}</th>" for cell in header)
-    body = "".join(f"<tr>{''.join(_cell(cell) for cell in row)}</tr>" for row in rows)
-    return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
-
-
-def _cell(text: str) -> str:
-    state = f" class='{text}'" if text in {PASSED, FAILED} else ""
-    return f"<td{state}>{escape(text)}</td>"
+    text = f"The {score.replace('_', ' ')} of each group. The table below has the values."
+    return Picture(part.column, text, slice_plot(part, overall[score])), (header, [*rows, gap])
 
 
 def _capitalize(text: str) -> str:
@@ -223,11 +183,6 @@ def _sentence(text: str) -> str:
     """Add a full stop, and capitalize unless the text starts with a name like `roc_auc`."""
     is_name = re.match(r"[a-z]*[_0-9]", text)
     return f"{text if is_name else _capitalize(text)}."
-
-
-def _paragraph(state: str, text: str) -> str:
-    marked = re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
-    return f"<p class='{state}'>{marked}</p>"
 
 
 def _value(outcome: RuleResult) -> str:

@@ -68,7 +68,7 @@ def test_probabilities_and_affected_users_are_written_as_json_and_html(folder):
     assert worse["hurt"]["median"] > 0
     assert told["proofs"][0]["gate"] == "slo"
     page = (folder / "page.html").read_text()
-    assert page.count("<svg") == 3
+    assert page.count("<figure") == 3
     assert parse_candidates(["errors=20"], Behaviour())[0].title in page
     assert not re.search(r"(src|href)=[\"']http", page)
 

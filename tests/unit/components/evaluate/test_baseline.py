@@ -1,7 +1,7 @@
 """The constant baseline: its scores, and when it causes a warning."""
 
 import re
-from html import escape
+from html import unescape
 
 import numpy as np
 import pytest
@@ -54,7 +54,7 @@ def test_a_model_worse_than_the_baseline_is_accepted_with_a_warning(poor):
     (warning,) = poor.warnings
     assert_message(warning, "'0'", "accuracy", "0.8", "log_loss", mask=[DECIMAL])
     page, verdict = html_report(poor, "title"), markdown_verdict(poor)
-    assert escape(warning) in re.sub("</?code>", "`", page)
+    assert warning in unescape(re.sub("</?code>", "`", page))
     assert_message(
         next(line for line in verdict.splitlines() if escape_markdown(warning) in line),
         mask=[DECIMAL],

@@ -119,8 +119,9 @@ def test_a_category_that_the_model_refuses_is_reported_with_a_remedy():
 
 def test_the_report_is_self_contained():
     page = html_report(evaluation(), "late & later")
-    assert "<title>late &amp; later</title>" in page
-    assert page.count("<svg") == 6
+    assert "<title>late &amp; later · Sluice</title>" in page
+    assert page.count("<figure") == 6
+    assert page == html_report(evaluation(), "late & later")
     assert not re.search(r"(?:src|href)=[\"']https?:", page)
     assert "<script" not in page
 
@@ -131,6 +132,7 @@ def test_the_report_escapes_markup_in_class_names():
     held = HOLDOUT.assign(**{TARGET: HOLDOUT[TARGET].map({0: "<on time>", 1: "late"})})
     page = html_report(evaluation(model, holdout=held), "title")
     assert "<on time>" not in page
+    assert "&lt;on time&gt;" in page
 
 
 def test_the_verdict_lists_every_rule():
@@ -155,7 +157,7 @@ def test_the_stage_writes_findings_report_and_verdict(tmp_path):
     found = run(tmp_path, TRAIN, HOLDOUT)
     written = Evaluation.model_validate_json((tmp_path / "evaluation").read_bytes())
     assert written == found
-    assert "<svg" in (tmp_path / "report").read_text()
+    assert "<figure" in (tmp_path / "report").read_text()
     assert found.accepted
     assert (tmp_path / "verdict").read_text() == markdown_verdict(found)
 

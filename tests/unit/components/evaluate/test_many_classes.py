@@ -1,15 +1,15 @@
 """Checks and plots of a model with many classes, whose names may be long."""
 
-import re
 
 import numpy as np
 import pandas as pd
 import pytest
 from sklearn.linear_model import RidgeClassifier
 from sklearn.naive_bayes import GaussianNB
+from sluice_components.evaluate.charts import chart_importances, chart_roc
 from sluice_components.evaluate.curves import roc_curves
 from sluice_components.evaluate.leakage_hints import check_leakage
-from sluice_components.evaluate.plots import confusion_plot, importance_plot, roc_plot
+from sluice_components.evaluate.plots import confusion_plot
 from sluice_components.evaluation_report import CheckState, Importance
 from sluice_components.holdout_predictions import predict_again, predict_holdout, rank_again
 from sluice_components.project.config import LeakageCheck
@@ -33,17 +33,16 @@ def test_an_imperfect_model_fails_the_leakage_check_only_with_an_explicit_limit(
 
 
 def test_the_weakest_classes_are_plotted_regardless_of_their_position():
-    drawn = roc_plot(roc_curves(SAID))
-    assert_message("\n".join(re.findall(r"<text[^>]*>([^\d<][^<]*)<", drawn)), 6)
-    assert "kind 39" in drawn
+    chart = chart_roc(roc_curves(SAID))
+    assert_message("\n".join([chart.title, *(line.label for line in chart.lines)]), 6, "kind 39")
 
 
 @pytest.mark.filterwarnings("error::UserWarning")  # matplotlib warns when the axes have no room
 def test_long_names_leave_room_for_the_plot():
     names = [f"how much do you agree {'with this ' * 20}{number}" for number in range(3)]
     importances = [Importance(feature=name, mean=0.1, deviation=0) for name in names]
-    for drawn in (confusion_plot(names, np.eye(3)), importance_plot(importances, "r2")):
-        assert "how much do you…this with this 2" in drawn
+    assert "how much do you…this with this 2" in confusion_plot(names, np.eye(3))
+    assert chart_importances(importances, "r2").labels == names  # a table wraps its labels
 
 
 @pytest.mark.parametrize("learner", [GaussianNB, RidgeClassifier])

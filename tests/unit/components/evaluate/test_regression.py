@@ -135,7 +135,7 @@ def test_groups_are_compared_by_their_errors(found):
 
 def test_the_report_of_a_regression_shows_its_errors_and_no_classes(found):
     page = html_report(found, "rides")
-    assert_message("\n".join(re.findall(r"<(?:figcaption|th)>([^<]+)<", page)))
+    assert_message("\n".join(re.findall(r"<(?:figcaption|th scope=.col.)>([^<]+)<", page)))
     (method,) = (cell for cell in re.findall(r"<td>([^<]+)<", page) if "conformal" in cell)
     assert_message(method, found.interval.rows)
     facts = markdown_verdict(found).splitlines()

@@ -1,7 +1,7 @@
 """Training drops uninformative columns with a reason. Package and comparison use the rest."""
 
 import pickle
-from html import escape
+from html import unescape
 
 import numpy as np
 import pandas as pd
@@ -189,7 +189,7 @@ def test_a_dropped_column_is_not_an_input_and_does_not_block_a_comparison(tmp_pa
     assert found.champion.standing is ChampionResult.NOT_WORSE
     assert_message(next(line for line in package.card.splitlines() if "`miles`" in line), "`noise`")
     (copy,) = (one.reason for one in found.selection.columns if one.column == "miles")
-    assert escape(copy) in (tmp_path / "2" / "report").read_text()
+    assert copy in unescape((tmp_path / "2" / "report").read_text())
     assert_message(copy, "'distance'")
     model = pickle.loads((tmp_path / "2" / "model").read_bytes())
     assert list(model.feature_names_in_) == kept

@@ -1,0 +1,80 @@
+"""The plots of the report that the shared charts can draw. The others are in `plots`."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from sluice_ui.charts import Bars, BarSeries, Chart, Colour, Line
+from sluice_ui.formats import format_number
+
+from sluice_components.evaluate.curves import select_weakest
+from sluice_components.evaluation_report import CalibrationBin, Evaluation, Importance, RocCurve
+
+MOST_BARS: Final = 20
+_COLOURS: Final[tuple[Colour, ...]] = ("candidate", "warn", "stable")
+"""Each is used for one solid and one dashed curve."""
+
+
+def chart_roc(curves: Sequence[RocCurve]) -> Chart:
+    """Return ROC curves, with the diagonal of a random classifier."""
+    shown = select_weakest(curves, 2 * len(_COLOURS))
+    which = "" if len(shown) == len(curves) else f" of the {len(shown)} weakest classes"
+    lines = [
+        Line(
+            label=f"Class {curve.name}",
+            points=list(zip(curve.false_positive_rate, curve.true_positive_rate, strict=True)),
+            colour=_COLOURS[index % len(_COLOURS)],
+            is_dashed=index >= len(_COLOURS),
+        )
+        for index, curve in enumerate(shown)
+    ]
+    return Chart(
+        title=f"ROC: true positive rate{which}",
+        lines=[*lines, _draw_diagonal("Random", 1.0)],
+        format_x=format_number,
+        x_label="False positive rate",
+    )
+
+
+def chart_calibration(bins: Sequence[CalibrationBin]) -> Chart:
+    """Return observed frequency against predicted probability. The diagonal is ideal."""
+    highest = max(1e-3, *(max(one.stated, one.observed) for one in bins))
+    points = [(one.stated, one.observed) for one in bins]
+    return Chart(
+        title="Calibration: observed share",
+        lines=[
+            Line(label="10% of the rows per point", points=points, has_dots=True),
+            _draw_diagonal("Ideal", highest),
+        ],
+        format_x=format_number,
+        x_label="Predicted probability",
+    )
+
+
+def chart_importances(importances: Sequence[Importance], metric: str) -> Bars:
+    """Return the largest permutation importances with their standard deviations."""
+    shown = importances[:MOST_BARS]
+    means = [one.mean if one.is_measured else None for one in shown]
+    deviations = [one.deviation if one.is_measured else None for one in shown]
+    return Bars(
+        title=f"Permutation importance ({metric})",
+        heading="Feature",
+        labels=[one.feature for one in shown],
+        series=[
+            BarSeries(label="Drop when shuffled", values=means),
+            BarSeries(label="Standard deviation", values=deviations, colour="muted"),
+        ],
+        format_value=lambda value: format_number(round(value, 4), 2),
+    )
+
+
+def list_charts(found: Evaluation) -> list[Chart | Bars]:
+    """Return every chart that applies to an evaluation."""
+    return [
+        *([chart_roc(found.roc)] if found.roc else []),
+        *([chart_calibration(found.calibration)] if found.calibration else []),
+        chart_importances(found.importances, found.importance_metric),
+    ]
+
+
+def _draw_diagonal(label: str, end: float) -> Line:
+    return Line(label=label, points=[(0.0, 0.0), (end, end)], colour="muted", is_dashed=True)
