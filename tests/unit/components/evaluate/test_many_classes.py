@@ -1,6 +1,5 @@
 """Checks and plots of a model with many classes, whose names may be long."""
 
-
 import numpy as np
 import pandas as pd
 import pytest

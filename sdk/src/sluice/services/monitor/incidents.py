@@ -81,6 +81,10 @@ def search_incidents(access: Access, namespace: str, deployment: str, state: str
     """Return the incidents that a user can see. `state` is `open` or `closed`; "" matches all."""
     rows, problems, command = [], list[str](), ""
     if access.is_cluster:
+        problems += [
+            access.find_denial(LIST_INCIDENTS, one)
+            for one in access.list_denied(INCIDENT, namespace)
+        ]
         for body in access.list_objects(INCIDENT, namespace):
             try:
                 rows.append((namespace_of(body), parse_object(Incident, body)))
