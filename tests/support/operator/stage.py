@@ -101,6 +101,8 @@ class Stage:
     has_metrics: bool = True
     """Whether Prometheus runs and users send requests. Only gates need them."""
     operators: list[Process] = field(default_factory=list)
+    settings: dict[str, str] = field(default_factory=dict)
+    """Settings of every operator, without the prefix of their variables."""
 
     def __post_init__(self) -> None:
         self.cluster = KubernetesClient(
@@ -191,6 +193,7 @@ class Stage:
             "HEALTH_PORT": str(health),
             "METRICS_PORT": str(metrics),
             "BIND": "127.0.0.1",
+            **self.settings,
         } | settings
         words = [f"SLUICE_{name}={value}" for name, value in given.items()]
         log = self.folder / f"operator-{self._started}.log"
