@@ -50,7 +50,7 @@ def explain_attempt(  # noqa: PLR0913 - as many as the command has options
     record = load_attempt(file or target, name, attempt)
     decisions = select_decisions(record, at)
     if html is not None:
-        from sluice.services.history.report import write_report  # noqa: PLC0415 - slow to import
+        from sluice.services.rollout_page.report import write_report  # noqa: PLC0415 - slow to import
 
         write_report(html, record, decisions)
     if output is Output.JSON:

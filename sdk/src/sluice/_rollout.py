@@ -235,7 +235,7 @@ def _explain(record: "ReplayedAttempt", at: int | str, html: PathLike | None) ->
 
     decisions = explain.select_decisions(record, str(at), "at")
     if html is not None:
-        from sluice.services.history.report import write_report
+        from sluice.services.rollout_page.report import write_report
 
         write_report(make_absolute(html), record, decisions)
     for number in islice(record.mismatched, 1):

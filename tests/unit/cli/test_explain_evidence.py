@@ -1,12 +1,16 @@
 """The outcome sentence and the plots of `sluice rollout explain` match the evidence."""
 
+import math
+
 import pytest
-from sluice.services.demo.plot import draw_timeline
-from sluice.services.demo.time_series import AttemptTimeSeries, GateTimeSeries
 from sluice.services.history.explain import format_counts
 from sluice.services.history.outcome import describe_proven_harm, describe_proven_safety
 from sluice.services.hypotheses import describe_harm, describe_safety
-from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice.services.rollout_page.charts import draw_estimate, draw_rates, find_unit
+from sluice.services.rollout_page.record import AttemptRecord
+from sluice.services.rollout_page.series import GatePoint
+from sluice.services.rollout_page.tiles import build_tiles, list_final_gates
+from sluice_core.api.v1alpha1 import Gate, Spec, Strategy
 from sluice_core.types import Arm, KpiSums, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.segment_evidence import ColumnEvidence
@@ -27,13 +31,9 @@ def judge(*segments):
     return GateState(test=test, evidence=update(test, start, paired_window(*segments)))
 
 
-def draw(*results):
-    """Return the panels of the gates, given each gate with its state and its window."""
-    series = AttemptTimeSeries(began=0)
-    for gate, state, window in results:
-        series.gates.setdefault(gate.name, GateTimeSeries()).add(1.0, state, window)
-    spec = Spec.model_construct(gates=tuple(gate for gate, _, _ in results))
-    return draw_timeline(spec, series).axes[1:]
+def count(gate, window):
+    test = build_hypotheses(gate)
+    return GateState(test=test, evidence=update(test, Evidence(), window) if window else Evidence())
 
 
 def test_a_candidate_that_is_worse_overall_is_not_blamed_on_one_segment():
@@ -57,38 +57,64 @@ def test_a_promotion_reports_the_measurement_after_the_limit():
 
 def test_the_first_plot_shows_the_segment_that_crossed_its_threshold():
     errors = Gate(name="errors", metric="ErrorRate")
-    first, *_ = draw(
-        (errors, GateState(test=build_hypotheses(errors)), REQUESTS),
-        (QUALITY, judge(GOOD, HARMED), paired_window()),
+    record = AttemptRecord(
+        name="churn",
+        number=2,
+        spec=Spec.model_construct(gates=(errors, QUALITY), strategy=Strategy(type="Shadow")),
+        states={"errors": count(errors, REQUESTS), "quality": judge(GOOD, HARMED)},
     )
-    assert first.get_ylabel().startswith("quality")
-    harm, _, needed, _, segment, segment_needed = (line.get_ydata()[-1] for line in first.lines)
-    assert harm < needed < segment_needed < segment <= first.get_ylim()[1]
+    record.series.add_point("quality", 1.0, GatePoint.from_state(record.states["quality"]))
+    first, _ = build_tiles(record, list(list_final_gates(record)))
+    assert first.status["name"] == "quality"
+    chart = first.more_charts[-1]
+    harm, _, segment = (line.points[-1][1] for line in chart.lines)
+    needed, _, segment_needed = (level.at for level in chart.levels)
+    assert harm < needed < segment_needed < min(segment, chart.y_range[1])
+    assert first.bars[0].needed == 2 / QUALITY.alpha
+    assert (first.segments[0].name, first.segments[0].bar.fraction) == ("group=b", 1)
 
 
 @pytest.mark.parametrize(
-    ("metric", "window", "rates"),
+    ("metric", "window", "rate"),
     [
-        ("ErrorRate", REQUESTS, ["failed"]),
-        ("LatencyExceedance", REQUESTS, ["slow"]),
-        ("RejectionRate", REQUESTS, ["rejected"]),
-        ("Accuracy", REQUESTS, ["wrong"]),
-        ("Accuracy", Window(gate="g"), []),
-        ("MeanAbsoluteError", Window(gate="g"), []),
+        ("ErrorRate", REQUESTS, "Failed"),
+        ("LatencyExceedance", REQUESTS, "Slow"),
+        ("RejectionRate", REQUESTS, "Rejected"),
+        ("Accuracy", REQUESTS, "Wrong"),
+        ("Accuracy", None, None),
+        ("MeanAbsoluteError", None, None),
     ],
 )
-def test_a_rate_is_named_after_its_metric_and_plotted_only_with_counts(metric, window, rates):
-    gate = Gate(name="g", metric=metric)
-    panels = draw((gate, GateState(test=build_hypotheses(gate)), window))
-    labels = [one.get_ylabel() for one in panels]
-    assert [one for one in labels if "%" in one] == [f"g:\n{rate}, %" for rate in rates]
+def test_a_rate_is_named_after_its_metric_and_plotted_only_with_counts(metric, window, rate):
+    state = count(Gate(name="g", metric="ErrorRate"), window)
+    chart = draw_rates(Gate(name="g", metric=metric), [(1.0, GatePoint.from_state(state))], ())
+    assert (chart and chart.title.partition(",")[0]) == rate
 
 
-@pytest.mark.parametrize(("metric", "is_gain"), [("Accuracy", True), ("MeanAbsoluteError", False)])
-def test_an_increase_in_error_is_not_plotted_as_a_gain(metric, is_gain):
-    gate = Gate(name="g", metric=metric, comparison="Paired", margin=0.05)
-    *_, effect = draw((gate, judge(GOOD), paired_window()))
-    assert ("gain" in effect.get_ylabel()) is is_gain
+@pytest.mark.parametrize(
+    ("metric", "comparison", "margin", "no_change", "margins"),
+    [
+        ("Accuracy", "Paired", 0.05, 0, (-0.05,)),
+        ("MeanAbsoluteError", "Paired", 0.05, 0, (0.05,)),
+        ("PredictionShift", "Paired", 0.05, 0, (0.05,)),
+        ("RejectionRate", "Relative", 0.04, 0, (0.04,)),
+        ("ErrorRate", "Absolute", 0.01, None, (0.01,)),
+        ("ErrorRate", "Relative", 2, 1, (2,)),
+        ("BusinessKPI", "Relative", 1.25, 1, (0.8,)),
+        ("SampleRatio", "Absolute", 1.25, 1, (1.25, 0.8)),
+    ],
+)
+def test_the_margin_lies_on_the_side_of_harm(metric, comparison, margin, no_change, margins):
+    unit = find_unit(Gate(name="g", metric=metric, comparison=comparison, margin=margin))
+    assert (unit.no_change, unit.margins) == (no_change, margins)
+    assert ("gain" in unit.title) is (metric == "Accuracy")
+
+
+def test_a_missing_bound_is_open_and_missing_data_is_a_gap():
+    points = [(1.0, GatePoint(lower=3.0)), (2.0, GatePoint())]
+    chart = draw_estimate(find_unit(Gate(name="g", metric="ErrorRate")), points, ())
+    assert chart.bands[0].points == [(1.0, 3.0, math.inf), (2.0, None, None)]
+    assert chart.y_range[1] > 3
 
 
 def test_a_poll_without_labels_reports_no_mean_error():

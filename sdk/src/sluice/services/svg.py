@@ -9,7 +9,6 @@ import matplotlib as mpl
 from matplotlib.figure import Figure
 
 STABLE, CANDIDATE, HARM, SAFE, REST = "#4a6fa5", "#e07a1f", "#c0392b", "#2e8b57", "#c9ced6"
-SEGMENT_HARM = "#7b3294"
 _DRAWING = RLock()
 
 

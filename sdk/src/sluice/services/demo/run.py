@@ -113,9 +113,9 @@ def _serve_first_model(
 def _write_reports(
     summary: dict[str, Any], series: RolloutSeries, out: Path, display: Display
 ) -> None:
-    from sluice.services.demo.report import write_report  # noqa: PLC0415 - imports matplotlib
+    from sluice.services.demo.report import write_report  # noqa: PLC0415 - slow to import
 
     write_text_atomically(out / "summary.json", json.dumps(summary, indent=2))
-    write_report(out / "report.html", summary, series.finished, series.folder)
+    write_report(out / "report.html", summary, series.finished)
     display.show_summary(summary)
     display.show_line(f"{out / 'summary.json'}\n{out / 'report.html'}")

@@ -40,7 +40,7 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
     outcome = record.ending.get("outcome", "")
     model, stable = (record.models.get(one, one) for one in (record.candidate, record.stable))
     if not outcome:
-        return Headline("unknown", f"Attempt {record.number} has no recorded outcome.")
+        return Headline("unknown", f"Attempt {record.number} has no outcome in its record.")
     if outcome == "Promoted":
         replaced = f"and replaced {stable}" if stable else "as the first model"
         reports = [one.message for one in record.decisions if one.reason == "Promoted"]

@@ -1,0 +1,30 @@
+"""Renders the explanation of an attempt as a self-contained HTML page."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from sluice_package.atomic_write import write_text_atomically
+
+from sluice.services.history.explain import NumberedDecision, decisions_to_dict
+from sluice.services.history.source import ReplayedAttempt
+from sluice.services.rollout_page.headline import Headline, describe_ending
+from sluice.services.rollout_page.page import build_attempt_page
+from sluice.services.rollout_page.record import build_record
+from sluice.services.templates import render_report
+
+
+def write_report(
+    path: Path, record: ReplayedAttempt, decisions: Sequence[NumberedDecision]
+) -> None:
+    """Write the page."""
+    page = build_attempt_page(build_record(record.name, record.attempt, record.replay))
+    explanation, ending = decisions_to_dict(record, decisions), describe_ending(page.record, ())
+    text = render_report(
+        "rollout/report.html",
+        page=page,
+        headline=Headline(ending.tone, ending.title, [explanation["outcome"]["sentence"]]),
+        explanation=explanation,
+        count=len(record.replay),
+        equal=not any(record.mismatched),
+    )
+    write_text_atomically(path, text)
