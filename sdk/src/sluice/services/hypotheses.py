@@ -6,6 +6,8 @@ from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses
 
+ANY_AMOUNT = " (by any amount at all)"
+"""Qualifies a hypothesis of harm that has no tolerance."""
 _EXAMPLE_SHARES = (0.5, 0.1)
 
 
@@ -57,7 +59,7 @@ def _describe_any_difference(gate: Gate) -> str:
         Metric.REJECTION_RATE: "rejects more requests than stable",
     }
     worse = other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
-    return f"{worse} (by any amount at all)"
+    return worse + ANY_AMOUNT
 
 
 def _describe(gate: Gate, side: str, limit: float) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from sluice_core.phase import Phase
+from sluice_core.phase import DEGRADED, Phase
 from sluice_core.text import hide_passwords
 from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
@@ -42,7 +42,8 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
     if not outcome:
         return Headline("unknown", f"Attempt {record.number} has no outcome in its record.")
     if outcome == "Promoted":
-        replaced = f"and replaced {stable}" if stable else "as the first model"
+        replaced = f"and replaced {stable or 'the stable model'}"
+        replaced = "as the first model" if record.is_first_model else replaced
         reports = [one.message for one in record.decisions if one.reason == "Promoted"]
         details = [_capitalize(one.partition("; ")[2]) for one in reports]
         return Headline("good", f"{model} was promoted {replaced}.", details)
@@ -80,11 +81,15 @@ def describe_status(
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
         return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
     stable = _name(view, status.stable)
-    if view["outage"] and status.phase is not Phase.TERMINATING:
+    if (view["outage"] or view["phase"] == DEGRADED) and status.phase is not Phase.TERMINATING:
         return Headline("bad", f"The stable model {stable} is not serving requests.", [message])
     if status.waiting is not None:
         held = name_model(status.waiting.revision)
-        state = "was rejected by an approver" if is_rejected(view) else "is waiting for approval"
+        state = "is held by the governance policy"
+        if is_rejected(view):
+            state = "was rejected by an approver"
+        elif any("Approv" in one["name"] for one in view["governance"]["unmet"]):
+            state = "is waiting for approval"
         unmet = [_capitalize(one["message"]) for one in view["governance"]["unmet"]]
         return Headline("warn", f"{held} {state}. {_describe_traffic(view, status)}", unmet)
     if status.on_trial:
@@ -101,7 +106,7 @@ def _describe_trial(view: RolloutView, status: Status, message: str) -> Headline
     if status.pause is not None or get_code(status.message) == "Suspended":
         tone, title = "warn", f"The rollout of {model} is paused."
     elif get_code(status.message) == "WaitingForApproval":
-        tone, title = "warn", f"{model} is waiting for you to approve the next step."
+        tone, title = "warn", f"{model} is waiting for approval at step {status.step + 1}."
     elif status.going_back:
         title = f"Going back to {model}."
     elif status.phase is Phase.PREPARING:
@@ -136,7 +141,9 @@ def _describe_other(
         Phase.TERMINATING: ("plain", "The deployment is being deleted."),
     }.get(status.phase, ("unknown", traffic))
     is_plain = status.phase is Phase.HEALTHY and view["message"] == status.message
-    return Headline(tone, title, [] if is_plain else [message])
+    if is_plain:
+        return Headline(tone, title)
+    return Headline("warn" if tone == "good" else tone, title, [message])
 
 
 def _describe_traffic(view: RolloutView, status: Status) -> str:

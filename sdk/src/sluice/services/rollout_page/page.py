@@ -101,7 +101,7 @@ def build_attempt_page(record: AttemptRecord) -> AttemptPage:
 def _assemble(
     record: AttemptRecord, status: Status | None, tiles: Sequence[GateTile]
 ) -> AttemptPage:
-    has_rollout = bool(record.stable)
+    has_rollout = not record.is_first_model
     return AttemptPage(
         record=record,
         steps=list_steps(record, status),
@@ -221,8 +221,6 @@ def _read_attempt(
 def _build_current(body: Object, status: Status, record: AttemptRecord) -> AttemptPage:
     gates = (body.get("status") or {}).get("gates")
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
-    if gates and status.attempt > 1 and not record.stable:  # the record is missing
-        record.stable = next(iter(filter(None, (status.previous, status.stable)))).name
     shown = gates or list(list_final_gates(record))
     is_in_step = status.phase.value in {"Shadowing", "Progressing"}
     return _assemble(record, status, build_tiles(record, shown, awaited if is_in_step else ()))

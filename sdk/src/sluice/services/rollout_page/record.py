@@ -96,6 +96,11 @@ class AttemptRecord:
     """Whether the next request adds more detail to the series."""
 
     @property
+    def is_first_model(self) -> bool:
+        """Whether the attempt had no stable model to compare with, and so no steps or gates."""
+        return self.number <= 1 and not self.stable
+
+    @property
     def active_decisions(self) -> list[RecordedDecision]:
         """The decisions up to the end of the attempt. Later ones, such as a retry, are omitted."""
         ends = (index for index, one in enumerate(self.decisions) if one.phase in _IDLE)

@@ -54,7 +54,7 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
     """Return the steps with their states. Pass `status` only for the current attempt."""
     spec, decisions = record.spec, record.active_decisions
     is_running = status is not None and (status.on_trial or status.phase is Phase.BAKING)
-    if spec is None or not record.stable or not (decisions or is_running):
+    if spec is None or record.is_first_model or not (decisions or is_running):
         return []
     plan = () if status and status.going_back else spec.strategy.plan
     rows = [

@@ -15,7 +15,7 @@ from sluice_ui.charts import Chart, Rule
 from sluice_ui.formats import format_number, format_percent
 
 from sluice.services.history.outcome import describe_proven_harm
-from sluice.services.hypotheses import describe_harm, describe_safety
+from sluice.services.hypotheses import ANY_AMOUNT, describe_harm, describe_safety
 from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
@@ -155,7 +155,7 @@ def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
     if verdict == "Harm":
         is_saved = state.evidence.verdict == verdict
         harm = describe_proven_harm(gate, state) if is_saved else describe_harm(gate)
-        return f"The candidate {harm}."
+        return f"The candidate {harm.replace(ANY_AMOUNT, '')}."
     if verdict == "Safe":
         return f"The candidate {describe_safety(gate)}."
     return f"It is not proven that the candidate {describe_safety(gate)}."
