@@ -70,7 +70,8 @@ def test_the_first_plot_shows_the_segment_that_crossed_its_threshold():
     harm, _, segment = (line.points[-1][1] for line in chart.lines)
     needed, _, segment_needed = (level.at for level in chart.levels)
     assert harm < needed < segment_needed < min(segment, chart.y_range[1])
-    assert first.bars[0].needed == 2 / QUALITY.alpha
+    worst, overall, _ = first.bars
+    assert (worst.fraction, overall.fraction, overall.needed) == (1, 0, 2 / QUALITY.alpha)
     assert (first.segments[0].name, first.segments[0].bar.fraction) == ("group=b", 1)
 
 

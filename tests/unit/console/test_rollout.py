@@ -178,7 +178,9 @@ def test_a_verdict_comes_from_the_status_and_not_from_the_evidence(serving):
 def test_a_held_model_links_to_its_approval_and_a_stream_shows_its_lag(serving, console):
     held = {"name": revision_name("2"), "uri": "models:/churn/2"}
     governance = dict.fromkeys(("policy", "riskClass", "digest", "policyDigest"), "") | {
-        "requirements": [{"name": "Approvals", "met": False, "message": "needs <i>an owner</i>"}],
+        "requirements": [
+            {"name": "OwnerApproval", "met": False, "message": "needs <i>an owner</i>"}
+        ],
         "waiting": {"revision": held, "since": serving.now.isoformat()},
     }
     lagging = {"type": "StreamLagging", "status": "True", "reason": "Lag", "message": "9m behind"}

@@ -3,7 +3,7 @@
 import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import TYPE_CHECKING, Literal, cast
 
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
@@ -20,8 +20,11 @@ from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
 from sluice.services.home import open_home
-from sluice.services.rollouts import open_cluster, open_rollouts
+from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target, format_hint
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
 
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for an action's result, which covers several controller passes."""
@@ -64,30 +67,32 @@ def request_action(  # noqa: PLR0913 - two are keyword-only
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
     """
-    shared = target
-    if target.is_cluster:
-        from sluice.services.access import share_login  # noqa: PLC0415 - slow to import
-
-        shared = share_login(target)
-    rollouts = open_rollouts(shared)
+    rollouts = open_rollouts(target)
     # Read first: if stable changes before the check, the controller ignores the action.
     chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
     if verb == ActionVerb.UNDO and not force:
         reject_repeated_undo(target, parse_status(rollouts.find(name)))
-    return submit_action(shared, name, ActionVerb(verb), chosen, reason)
+    return submit_action(target, rollouts, name, ActionVerb(verb), chosen, reason)
 
 
-def submit_action(  # noqa: PLR0913 - the fields of the action
-    target: Target, name: str, verb: ActionVerb, revision: str, reason: str, *, key: str = ""
+def submit_action(  # noqa: PLR0913, PLR0917 - the fields of the action
+    target: Target,
+    rollouts: Rollouts,
+    name: str,
+    verb: ActionVerb,
+    revision: str,
+    reason: str,
+    *,
+    key: str = "",
 ) -> ActionResult:
     """Create a RolloutAction and return its result.
 
     If an action with the name `key` exists, return the result of that one instead.
     """
-    rollouts, first = open_rollouts(target), None
+    first = None
     try:
         if target.is_cluster:
-            by = open_cluster(target)[0].whoami()
+            by = cast("KubernetesClient", rollouts.cluster).whoami()
             asked = rollouts.ask(name, verb, revision, reason, by, key=key)
         else:
             asked = open_home(target.home).ask(name, verb, revision, reason, key)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.phase import DEGRADED, Phase
 from sluice_core.text import hide_passwords
 from sluice_core.types import Revision
@@ -45,7 +46,7 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
         replaced = f"and replaced {stable or 'the stable model'}"
         replaced = "as the first model" if record.is_first_model else replaced
         reports = [one.message for one in record.decisions if one.reason == "Promoted"]
-        details = [_capitalize(one.partition("; ")[2]) for one in reports]
+        details = [capitalize(one.partition("; ")[2]) for one in reports]
         return Headline("good", f"{model} was promoted {replaced}.", details)
     cause = _explain_cause(add_model_names(record.ending["cause"], record.models), tiles)
     tone = "bad" if outcome in FAILURES else "plain"
@@ -62,7 +63,8 @@ def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> list[str]:
     return [*found, hide_passwords(cause)]
 
 
-def _capitalize(text: str) -> str:
+def capitalize(text: str) -> str:
+    """Return a text with an upper-case first letter, and the rest unchanged."""
     return text[:1].upper() + text[1:]
 
 
@@ -88,9 +90,9 @@ def describe_status(
         state = "is held by the governance policy"
         if is_rejected(view):
             state = "was rejected by an approver"
-        elif any("Approv" in one["name"] for one in view["governance"]["unmet"]):
+        elif any(one["name"] in APPROVAL_REQUIREMENTS for one in view["governance"]["unmet"]):
             state = "is waiting for approval"
-        unmet = [_capitalize(one["message"]) for one in view["governance"]["unmet"]]
+        unmet = [capitalize(one["message"]) for one in view["governance"]["unmet"]]
         return Headline("warn", f"{held} {state}. {_describe_traffic(view, status)}", unmet)
     if status.on_trial:
         return _describe_trial(view, status, message)

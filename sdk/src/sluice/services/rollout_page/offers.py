@@ -260,7 +260,7 @@ def submit_offer(  # noqa: PLR0913 - two are keyword-only
         offer = _match_offer(target, body, key, seen)
         _check_reason(offer, reason)
         _check_no_step_pending(rollouts, body, verb, action)
-    return submit_action(target, name, verb, seen.revision, reason, key=action)
+    return submit_action(target, rollouts, name, verb, seen.revision, reason, key=action)
 
 
 def _check_reason(offer: Offer, reason: str) -> None:

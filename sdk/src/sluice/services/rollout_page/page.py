@@ -10,7 +10,6 @@ from sluice_core.api.defaults import apply_defaults
 from sluice_core.errors import SpecError
 from sluice_core.model_name import format_model
 from sluice_kube.resources import Object
-from sluice_operator.controller.desired_spec import uses_templates
 from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
@@ -211,8 +210,7 @@ def _read_attempt(
         )
     if number == latest and view["candidate"] and view["stable"]:
         record.candidate, record.stable = view["candidate"], view["stable"]
-    is_running = number == latest and view["candidate"] and not uses_templates(body)
-    if is_running or (record.spec is None and number == latest):
+    if record.spec is None and number == latest:  # This lacks templates and built-in gates.
         with suppress(SpecError):
             record.spec = apply_defaults(read_spec(body))
     return record

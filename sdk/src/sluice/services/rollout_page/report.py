@@ -7,7 +7,7 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.history.explain import NumberedDecision, decisions_to_dict
 from sluice.services.history.source import ReplayedAttempt
-from sluice.services.rollout_page.headline import Headline, describe_ending
+from sluice.services.rollout_page.headline import Headline, capitalize, describe_ending
 from sluice.services.rollout_page.page import build_attempt_page
 from sluice.services.rollout_page.record import build_record
 from sluice.services.templates import render_report
@@ -19,10 +19,11 @@ def write_report(
     """Write the page."""
     page = build_attempt_page(build_record(record.name, record.attempt, record.replay))
     explanation, ending = decisions_to_dict(record, decisions), describe_ending(page.record, ())
+    title, _, reason = explanation["outcome"]["sentence"].partition(": ")
     text = render_report(
         "rollout/report.html",
         page=page,
-        headline=Headline(ending.tone, ending.title, [explanation["outcome"]["sentence"]]),
+        headline=Headline(ending.tone, f"{title.removesuffix('.')}.", [capitalize(reason)]),
         explanation=explanation,
         count=len(record.replay),
         equal=not any(record.mismatched),

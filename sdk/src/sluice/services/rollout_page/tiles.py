@@ -138,16 +138,20 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
         charts.draw_rates(gate, points, marks),
         charts.draw_evidence(points, marks, harm, safety, segment),
     )
+    kind = "Overall evidence" if tile.segments else "Evidence"
+    bars = [
+        EvidenceBar(label=f"{kind} of harm", value=shown["eHarm"], needed=harm, colour="bad"),
+        EvidenceBar(label=f"{kind} of safety", value=shown["eSafe"], needed=safety, colour=colour),
+    ]
+    if of_segments := [one.bar for one in tile.segments if one.bar]:
+        worst = max(of_segments, key=lambda bar: bar.value)
+        bars.insert(0, replace(worst, label="Evidence of harm in the worst segment"))
+    chart = charts.draw_estimate(unit, points, marks)
     return replace(
         tile,
-        bars=(
-            EvidenceBar(label="Evidence of harm", value=shown["eHarm"], needed=harm, colour="bad"),
-            EvidenceBar(
-                label="Evidence of safety", value=shown["eSafe"], needed=safety, colour=colour
-            ),
-        ),
-        chart=charts.draw_estimate(unit, points, marks),
-        more_charts=[chart for chart in more if chart is not None],
+        bars=bars,
+        chart=replace(chart, title=f"{chart.title}, over all segments") if tile.segments else chart,
+        more_charts=[one for one in more if one is not None],
     )
 
 
