@@ -30,35 +30,38 @@ def page(browser, tmp_path, monkeypatch):
         yield opened
 
 
-def register(folder, metrics: dict[str, float]) -> None:
-    """Register versions whose training is not in the audit log."""
-    client = connect(f"sqlite:///{folder}/build/sluice/mlflow.db")
+def register(site, metrics: dict[str, float]):
+    """Register the versions. Only the training of version 2 is in the audit log."""
+    client = connect(f"sqlite:///{site.folder}/build/sluice/mlflow.db")
     client.create_registered_model(NAME)
     for version, value in metrics.items():
         run = client.create_run("0").info.run_id
         client.log_metric(run, "roc_auc", value)
-        tags = {DIGEST_TAG: digest_of(version)}
-        client.create_model_version(NAME, str(folder), run, tags=tags)
+        tags = {DIGEST_TAG: site.package.digest if version == "2" else digest_of(version)}
+        client.create_model_version(NAME, str(site.package.folder), run, tags=tags)
+    return client
 
 
 def test_an_auditor_follows_a_release_and_downloads_its_dossier(page, tmp_path):
     visit(page, "/audit")
-    expect(page.locator("#problem")).to_contain_text("no audit log yet")
+    expect(page.locator("#no-log")).to_be_visible()
     check_page(page, "audit-empty")
-    laptop = continue_at(build_site(tmp_path)).deploy("3")
+    site = build_site(tmp_path, "Checked the errors by region")
+    laptop = continue_at(site).deploy("3")
     approve(laptop, "3", reason="The hold-out looks right")
-    register(tmp_path, {"1": 0.71, "2": 0.5, "3": 0.66})
+    registry = register(site, {"1": 0.87, "2": 0.91, "3": 0.89})
     candidate = laptop.until(Phase.PROGRESSING).run(2).status.candidate
     laptop.home.ask(NAME, ActionVerb.ABORT, candidate.name, "Complaints from the call centre")
     laptop.until(Phase.ROLLED_BACK).run(1).controller.audit.close()
 
     visit(page, HISTORY)
-    expect(page.locator("#quality .values")).to_contain_text("churn/10.71")
-    expect(page.locator("#quality .values")).to_contain_text("churn/30.66")
+    expect(page.locator("#quality .values")).to_contain_text("churn/10.87")
+    expect(page.locator("#quality .values")).to_contain_text("churn/30.89")
     check_page(page, "history")
     with page.expect_download() as download:
         page.get_by_role("button", name="Download the dossier").press("Enter")
     with ZipFile(download.value.path()) as archive:
+        assert f"{NAME}-dossier/model.cdx.json" in archive.namelist()
         dossier = archive.read(f"{NAME}-dossier/dossier.html").decode()
 
     visit(page, "/audit")
@@ -71,9 +74,11 @@ def test_an_auditor_follows_a_release_and_downloads_its_dossier(page, tmp_path):
     visit(page, "/audit?question=log&since=2026-01-01&kind=verdict")
     check_page(page, "audit-log")
 
+    registry.set_model_version_tag(NAME, "3", DIGEST_TAG, digest_of("4"))
     laptop.ledger_file.write_text("not a database, so the ledger is unavailable")
     visit(page, HISTORY)
     expect(page.locator("#no-log")).to_be_visible()
+    expect(page.locator("#quality .values")).to_contain_text("churn/3no data")
     check_page(page, "history-unavailable")
     page.goto("about:blank")
     page.set_content(dossier)

@@ -38,7 +38,7 @@ def approve(laptop: AuditedLaptop, version: str, validator: str = VALIDATOR, **s
     laptop.decide(version, validator, "Validator", **spec)
 
 
-def build_site(folder: Path) -> Site:
+def build_site(folder: Path, reason: str = "Checked <b>by group</b>") -> Site:
     trip_package(folder)
     package = ModelPackage.open(folder / "package")
     version = RegisteredVersion(
@@ -49,7 +49,7 @@ def build_site(folder: Path) -> Site:
     laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
     submit_attestations(laptop.home.rollouts, attest_package(package, ()))
     laptop.deploy("2", model={"uri": uri("2"), "digest": package.digest}).run(2)
-    approve(laptop, "2", digest=package.digest, reason="Checked <b>by group</b>")
+    approve(laptop, "2", digest=package.digest, reason=reason)
     status = laptop.until(Phase.PROGRESSING).run(2).status
     assert status.candidate is not None
     assert status.stable is not None

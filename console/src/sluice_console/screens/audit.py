@@ -10,7 +10,13 @@ from typing import Annotated, Final
 from fastapi import APIRouter, Query, Response
 from sluice.services.audit_log.verification import verify_installation
 from sluice.services.audit_trail import questions, wording
-from sluice.services.audit_trail.browsing import KINDS, READ_AUDIT_LOG, confine, read_entry_page
+from sluice.services.audit_trail.browsing import (
+    KINDS,
+    READ_AUDIT_LOG,
+    can_read_whole_log,
+    confine,
+    read_entry_page,
+)
 from sluice.services.audit_trail.times import parse_period, parse_range
 from sluice.services.audit_trail.trail import AuditSource
 from sluice.services.notices import Listener, listen
@@ -139,13 +145,15 @@ def show_audit(
     if denial := visit.access.find_denial(READ_AUDIT_LOG, namespace):
         return render(status=HTTPStatus.FORBIDDEN, denial=denial)
     target, answer, warnings = visit.require(READ_AUDIT_LOG, namespace), None, list[str]()
-    if asked.argument in {"", *given}:
+    can_answer = question != "verify" or can_read_whole_log(target)
+    if can_answer and asked.argument in {"", *given}:
         with listen(Listener(warn=warnings.append)):
             answer = try_backend("ledger", partial(asked.answer, confine(target), given, start))
     words = [] if question == "verify" else [*asked.list_words(given), "--timezone=UTC"]
     return render(
         status=answer.status if isinstance(answer, Problem) else HTTPStatus.OK,
         denial="",
+        can_answer=can_answer,
         answer=answer,
         warnings=warnings,
         command=target.format_command("audit", question, *words),

@@ -10,7 +10,7 @@ from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey
 from sluice_ledger.audit.copies import read_checkpoints
 from sluice_ledger.audit.log_file import export_pages, read_log, write_log
 from sluice_ledger.audit.records import LogPage
-from sluice_ledger.audit.verdict import AuditProblem
+from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
 from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError
 
@@ -48,6 +48,11 @@ class AuditVerification:
     def passed(self) -> bool:
         """Whether no problem was found. Only the `confirmed` entries are known to be complete."""
         return not self.problems
+
+    @property
+    def is_unread(self) -> bool:
+        """Whether the only problem is that no entry could be read."""
+        return not self.entries and {one.kind for one in self.problems} == {ProblemKind.UNREADABLE}
 
     def to_dict(self) -> dict[str, Any]:
         """Return the result with the keys of `sluice audit verify -o json`."""

@@ -40,6 +40,11 @@ def confine(target: Target) -> AuditSource:
     return AuditSource(target=target, namespace=target.namespace)
 
 
+def can_read_whole_log(target: Target) -> bool:
+    """Return whether the log can be verified. The console's Pod reads one namespace at a time."""
+    return target.backends is None
+
+
 def read_entry_page(source: AuditSource, wanted: EntryFilter, cursor: int = 0) -> EntryPage:
     """Return up to `wanted.limit` entries, starting at the cursor of an earlier page."""
     with open_trail(source) as trail:

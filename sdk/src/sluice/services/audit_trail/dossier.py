@@ -102,6 +102,7 @@ def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
         (made / CONTENT).write_text(f"{text}\n", encoding="utf-8")
         page = render_report(
             "audit/dossier.html",
+            verification=verification,
             **content,
             words=material.words,
             wording=wording,
@@ -242,8 +243,9 @@ def _build_content(
     material: Material, gaps: Sequence[AuditGap], verification: AuditVerification, folder: Path
 ) -> dict[str, Any]:
     sections = build_sections(material)
+    failure = "could not be verified" if verification.is_unread else "did not pass verification"
     record_gaps = [
-        *(f"The log did not pass verification: {one.message}" for one in verification.problems),
+        *(f"The log {failure}: {one.message}" for one in verification.problems),
         *(f"{material.words.format_gap(replace(one, deployment=''))}." for one in gaps),
     ]
     if verification.passed and not verification.signed:
