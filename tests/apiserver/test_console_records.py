@@ -1,9 +1,10 @@
-"""Who can read the audit log and the review queue in the console, with a ledger that teams share."""
+"""Who can read the audit log and the review queue in the console, if teams share a ledger."""
 
 import io
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from zipfile import ZipFile
 
 import pytest
@@ -13,13 +14,13 @@ from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
 from sluice_console.server import serve_app
 from sluice_ledger.audit import AuditEvent, AuditKind
-from sluice_ledger.url import sqlite_url
 from support.admission.objects import deployment
 from support.console.client import ConsoleClient, Html
 from support.console.cluster import grant
 from support.kube.sluice_kinds import install_kinds, policy_in_force, resource
 from support.ledger.review_rows import enqueue, review_row
 from support.ledger.service import service, token_of
+from support.ledger.world import shared_postgres
 
 OWN, FOREIGN = "records-shop", "records-bank"
 PAGE = f"/deployments/{OWN}/churn"
@@ -40,6 +41,19 @@ def fill(ledger, namespace: str) -> None:
     enqueue(view, [review_row("r1", inputs, deployment="churn", revision="churn-1")])
 
 
+@contextmanager
+def open_in_role(plane, backends: Backends, role: str):
+    user = f"{role}-of-shop@example.com"
+    grant(plane, user, f"sluice-{role}", OWN)
+    with share_login(Target(kubeconfig=plane.kubeconfig_for(user))) as target:
+        login = SecretLogin(Target(session=replace(target.session, backends=backends)))
+        with serve_app(create_app(login), login.secret, 0) as url:
+            options = {"follow_redirects": True, "timeout": 60, "trust_env": False}
+            with ConsoleClient(base_url=url.partition("/?")[0], **options) as client:
+                client.get(url, follow_redirects=False)
+                yield client
+
+
 @pytest.fixture(scope="module")
 def site(control_plane, tmp_path_factory):
     """Yield the ledger, and a function that opens the Pod's pages for a role in `OWN`."""
@@ -49,7 +63,7 @@ def site(control_plane, tmp_path_factory):
     with ExitStack() as stack:
         stack.enter_context(policy_in_force(control_plane))
         admin = stack.enter_context(control_plane.client())
-        address = stack.enter_context(service(sqlite_url(folder / "ledger.db"), folder))
+        address = stack.enter_context(service(shared_postgres().database(), folder))
         ledger = stack.enter_context(closing(address.ledger()))
         for namespace in (FOREIGN, OWN):
             admin.post("/api/v1/namespaces", json={"metadata": {"name": namespace}})
@@ -64,19 +78,7 @@ def site(control_plane, tmp_path_factory):
             feature_stores={},
         )
 
-        @contextmanager
-        def open_as(role: str):
-            user = f"{role}-of-shop@example.com"
-            grant(control_plane, user, f"sluice-{role}", OWN)
-            with share_login(Target(kubeconfig=control_plane.kubeconfig_for(user))) as target:
-                login = SecretLogin(Target(session=replace(target.session, backends=backends)))
-                with serve_app(create_app(login), login.secret, 0) as url:
-                    options = {"follow_redirects": True, "timeout": 60, "trust_env": False}
-                    with ConsoleClient(base_url=url.partition("/?")[0], **options) as client:
-                        client.get(url, follow_redirects=False)
-                        yield client
-
-        yield ledger, open_as
+        yield ledger, partial(open_in_role, control_plane, backends)
 
 
 def test_a_viewer_reads_neither_the_log_nor_the_rows(site):
