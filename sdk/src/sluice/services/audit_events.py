@@ -87,6 +87,8 @@ def find_actor(target: Target) -> str:
 
 def deliver_pending(target: Target, workspace: Path) -> None:
     """Append the events that wait on this machine, or warn that the log lacks them."""
+    if target.backends:  # the console's Pod has no kubeconfig, and runs no commands that log events
+        return
     folders = [(role, _locate_pending(target, role)[0]) for role in _ROLES]
     if not target.is_cluster:
         folders[1:] = [("", EventFolder(workspace / AUDIT_FOLDER, keep=True))]
