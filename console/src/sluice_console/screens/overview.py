@@ -48,7 +48,7 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
         if row.matches(q) and phase in {"", row.phase} and risk in {"", row.risk_class}
     ]
     findings = [one for one in overview.findings if topic in {"", one.topic.name.lower()}]
-    home = namespace or ("" if overview.rows else visit.access.namespaces[0])
+    namespaces = list(dict.fromkeys(row.namespace for row in overview.rows))
     pages = {"page": page if page > 1 else None, "needs": needs if needs > 1 else None}
     query = {"namespace": namespace, "q": q, "phase": phase, "risk": risk, "topic": topic}
     return visit.render(
@@ -60,8 +60,8 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
         query=query,
         vary=partial(build_link, **query, **pages),
         locate=_locate,
-        target=visit.access.select(home or overview.rows[0].namespace),
-        denial=visit.access.find_denial(LIST_DEPLOYMENTS, home) if home else "",
+        namespaces=namespaces,
+        target=visit.access.select(namespace or (namespaces or visit.access.namespaces)[0]),
     )
 
 

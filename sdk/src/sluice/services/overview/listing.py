@@ -92,11 +92,11 @@ def read_overview(access: Access, namespace: str = "") -> Overview:
     try:
         for body in list_objects(INCIDENT):
             _add_incident(overview, body)
+        for one in access.list_denied(INCIDENT, namespace):
+            denial = access.find_denial(LIST_INCIDENTS, one)
+            overview.problems.append(f"Cannot read the incidents. {denial}")
     except SluiceError as error:
         overview.problems.append(f"Cannot read the incidents: {format_message(error)}")
-    for one in sorted({row.namespace for row in overview.rows}):
-        if denial := access.find_denial(LIST_INCIDENTS, one):
-            overview.problems.append(f"Cannot read the incidents. {denial}")
     overview.rows.sort(key=lambda row: (row.namespace, row.name))
     overview.findings.sort(key=lambda one: (one.topic, -one.since.timestamp() if one.since else 0))
     return overview

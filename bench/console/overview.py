@@ -1,0 +1,197 @@
+"""Measure how fast the console's overview responds with 1,000 deployments.
+
+The objects are copies of deployments that the real controller has reconciled, each with ten
+finished attempts. The console is its own process, and reads a state directory or a real API server.
+"""
+
+import argparse
+import importlib
+import json
+import logging
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any
+from uuid import uuid4
+
+import httpx
+from sluice.services.cluster.installation import log_in
+from sluice.services.target import Target
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of
+from sluice_operator.kube.folder import FolderApiServer
+from sluice_operator.laptop.lock import hold_lock
+
+ROOT = Path(__file__).resolve().parents[2]
+RESULT = ROOT / "build" / "bench" / "console-overview.json"
+sys.path.insert(0, str(ROOT / "tests"))
+fleet, planes, spaces, kinds = (
+    importlib.import_module(f"support.{name}")
+    for name in (
+        *("console.fleet", "kube.control_plane"),
+        *("kube.control_plane_namespace", "kube.sluice_kinds"),
+    )
+)
+Store = Callable[[Kind, Object, str, str], Object]
+LIMIT_SECONDS = 1.0
+NAMESPACES, ATTEMPTS, REQUESTS = 20, 10, 7
+GATES = [
+    {"name": "errors", "metric": "ErrorRate", "margin": "2"},
+    {"name": "latency", "metric": "LatencyExceedance", "threshold": "250ms"},
+    {
+        "name": "accuracy",
+        "metric": "Accuracy",
+        "comparison": "Relative",
+        "labels": {"maturity": "1m"},
+    },
+]
+
+
+def main() -> int:
+    """Measure, print and save the times. Return 1 if the overview is too slow."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--size", type=int, default=1000, help="number of deployments")
+    parser.add_argument("--only", choices=("local", "cluster"), help="measure one installation")
+    parser.add_argument("--quick", action="store_true", help="40 deployments")
+    given = parser.parse_args()
+    logging.disable(logging.WARNING)  # the simulated rollbacks
+    size, rows = 40 if given.quick else given.size, []
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        bodies = simulate(folder, size)
+        if given.only != "cluster":
+            rows.append(measure_local(folder, bodies))
+        if given.only != "local":
+            rows.append(measure_cluster(folder, bodies))
+    claims = [
+        {
+            "claim": f"overview of {size:,} deployments {row['place']}: {row['seconds']:.2f} s, at"
+            f" most {LIMIT_SECONDS:g} s; {row['cpu_seconds']:.2f} CPU s; the first request takes"
+            f" {row['first_seconds']:.2f} s and {row['first_cpu_seconds']:.2f} CPU s",
+            "holds": row["seconds"] <= LIMIT_SECONDS,
+        }
+        for row in rows
+    ]
+    RESULT.parent.mkdir(parents=True, exist_ok=True)
+    RESULT.write_text(json.dumps({"name": RESULT.stem, "rows": rows, "claims": claims}, indent=2))
+    for claim in claims:
+        print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")
+    return 0 if all(claim["holds"] for claim in claims) else 1
+
+
+def simulate(folder: Path, size: int) -> list[Object]:
+    """Return deployments, of which a fifth are rolling out or need a person."""
+    settled = fleet.Simulation(folder, "sales", "sales", "Low", gates=GATES)
+    for version in range(2, ATTEMPTS + 1):
+        settled.deploy(version).until(phase="Healthy")
+    healthy = settled.body
+    earlier = healthy["status"]["history"][:-2]
+    others = [
+        body | {"status": body["status"] | {"history": earlier + body["status"]["history"]}}
+        for body in fleet.simulate_fleet(folder)
+    ]
+    return [healthy if n % 5 else others[n // 5 % len(others)] for n in range(size)]
+
+
+def fill(bodies: Sequence[Object], namespaces: Sequence[str], store: Store) -> list[Object]:
+    """Store the deployments, and an incident for every tenth. Most incidents are closed."""
+    stored = []
+    for number, body in enumerate(bodies):
+        name, namespace = f"{name_of(body)}-{number}", namespaces[number // 7 % len(namespaces)]
+        stored.append(store(MODEL_DEPLOYMENT, body, namespace, name))
+        if number % 10 == 0:
+            incident = fleet.build_incident(name, state="Closed" if number % 50 else "Open")
+            store(INCIDENT, incident, namespace, name_of(incident))
+    return stored
+
+
+def write_file(api: FolderApiServer, kind: Kind, body: Object, namespace: str, name: str) -> Object:
+    """Write an object's file directly, because `create` reads every other object."""
+    metadata = {"namespace": namespace, "name": name, "uid": str(uuid4())}
+    metadata = body["metadata"] | metadata | {"resourceVersion": "1", "generation": 1}
+    observed = {"observedGeneration": 1} if kind == MODEL_DEPLOYMENT else {}
+    copy = {**body, "apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata}
+    copy["status"] = body["status"] | observed
+    path = api.path(kind, (namespace, name))
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(json.dumps(copy, indent=1))
+    return copy
+
+
+def measure_local(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
+    """Measure a state directory."""
+    home = fleet.store_fleet(folder / "home", ())
+    stored = fill(bodies, ["default"], partial(write_file, home.objects))
+    with hold_lock(home):
+        times = measure(stored, ["--home", str(home.root)], [])
+    return {"place": "in a state directory", **times}
+
+
+def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
+    """Measure a real API server. The CPU time includes that of the API server and of etcd."""
+    plane = planes.ControlPlane.start(folder / "plane")
+    try:
+        kinds.install_kinds(plane)
+        namespaces = [f"team-{number}" for number in range(NAMESPACES)]
+        with plane.client() as client:
+            for namespace in namespaces:
+                spaces.make(client, namespace)
+        api = log_in(Target(kubeconfig=plane.kubeconfig))[0]
+        stored = fill(bodies, namespaces, partial(fleet.store_copy, api))
+        servers = [plane.api_server_pid, plane.etcd_pid]
+        times = measure(stored, ["--kubeconfig", str(plane.kubeconfig)], servers)
+    finally:
+        plane.stop()
+    return {"place": f"in {NAMESPACES} namespaces of a real API server", **times}
+
+
+def measure(stored: Sequence[Object], options: list[str], servers: list[int]) -> dict[str, Any]:
+    """Request the overview several times, and return the first and the median times."""
+    walls, cpus = [], []
+    with run_console(options) as (client, pid):
+        for _ in range(REQUESTS):
+            before, began = [read_cpu(one) for one in (pid, *servers)], time.perf_counter()
+            page = client.get("/").raise_for_status().text
+            walls.append(time.perf_counter() - began)
+            cpus.append([read_cpu(p) - b for p, b in zip((pid, *servers), before, strict=True)])
+            assert f">{len(stored):,}</span>" in page, "the overview is incomplete"
+    return {
+        "seconds": median(walls[1:]),
+        "cpu_seconds": median(map(sum, cpus[1:])),
+        "console_cpu_seconds": median(one[0] for one in cpus[1:]),
+        "first_seconds": walls[0],
+        "first_cpu_seconds": sum(cpus[0]),
+        "object_bytes": len(json.dumps(stored)) // len(stored),
+    }
+
+
+@contextmanager
+def run_console(options: list[str]) -> Iterator[tuple[httpx.Client, int]]:
+    """Start `sluice console`, and yield a client that is logged in, and the process ID."""
+    command = [str(Path(sys.executable).with_name("sluice")), "console", "--port", "0", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            assert process.stdout is not None
+            address = process.stdout.readline().decode().strip()
+            base = address.partition("/?")[0]
+            with httpx.Client(base_url=base, timeout=60, trust_env=False) as client:
+                client.get(address)
+                yield client, process.pid
+        finally:
+            process.terminate()
+
+
+def read_cpu(pid: int) -> float:
+    """Return the CPU seconds that a process has used."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
