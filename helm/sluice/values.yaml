@@ -496,6 +496,18 @@ console:
     accessKey: accesskey
     # Key in the Secret that contains the secret access key.
     secretKey: secretkey
+  # For an API server that does not trust the OIDC provider.
+  impersonation:
+    # Let the console verify tokens and impersonate users. Anyone who can run a Pod with its
+    # ServiceAccount can then act as those users, and forge their approvals.
+    enabled: false
+    # Prefix of the users and groups in Kubernetes. Bind roles to the prefixed names.
+    prefix: 'oidc:'
+    # Users to impersonate, without the prefix. `*` lets the ServiceAccount impersonate any user,
+    # including the cluster's administrators.
+    users: []
+    # Groups to pass on, without the prefix. A user's other groups are ignored.
+    groups: []
   # Number of replicas. With more than one, a PodDisruptionBudget is created.
   replicas: 1
   # Image of the console. Pipeline steps use the same image.

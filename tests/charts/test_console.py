@@ -2,10 +2,17 @@
 
 import json
 
+import pytest
 from sluice_console.settings import read_settings
-from support.charts.helm import ChartValues, named, rendered
-from support.console.cluster import VALUES, read_variables, render_console
-from support.gateway.front_site import build_values
+from support.charts.helm import ChartValues, HelmError, named, rendered
+from support.console.cluster import ADDRESS, VALUES, read_variables, render_console
+from support.gateway.front_site import (
+    MEMBER,
+    build_values,
+    running_controller,
+    running_proxy,
+    serving_echo,
+)
 
 TEAM = ("gateway-api.yaml", "team.yaml", "../teams/services.yaml", "../teams/shared-operator.yaml")
 
@@ -68,3 +75,30 @@ def test_a_teams_console_shows_one_namespace_and_has_no_token_or_role():
     assert variables["AWS_ACCESS_KEY_ID"]["name"] == "read-only"
     assert not any("Role" in one["kind"] for one in objects)
     assert "serviceAccountToken" not in json.dumps(objects)
+
+
+def test_impersonation_requires_a_list_of_users():
+    with pytest.raises(HelmError, match=r"console\.impersonation\.users"):
+        render_console("console.impersonation.enabled=true")
+
+
+def test_without_listed_groups_no_group_can_be_impersonated():
+    value = 'console={"namespaces":["shop"],"impersonation":{"enabled":true,"users":["*"]}}'
+    assert named(render_console(value), "ClusterRole", "sluice-sluice-console")["rules"] == [
+        {"apiGroups": [""], "resources": ["users"], "verbs": ["impersonate"]}
+    ]
+
+
+def test_the_console_receives_the_id_token_but_not_the_refresh_token(tmp_path):
+    hosts = ("console", "mlflow", "pipelines", "ledger", "predictions")
+    with (
+        serving_echo() as port,
+        running_proxy(tmp_path, dict.fromkeys(hosts, port), *VALUES) as site,
+        running_controller(site),
+        site.open_client(accept="text/html") as browser,
+    ):
+        site.provider.claims = dict(MEMBER)
+        headers = browser.get(ADDRESS).json()["headers"]
+    assert headers["x-sluice-id-token"].startswith("eyJ")
+    assert "authorization" not in headers
+    assert "RefreshToken" not in headers.get("cookie", "")

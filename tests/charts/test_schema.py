@@ -107,6 +107,7 @@ def test_every_value_is_documented_in_the_readme(chart: str) -> None:
         "grafana-dashboards.enabled",
         "featureFill.enabled",
         "featureFill.follow.enabled",
+        "console.impersonation.enabled",
         "backup.enabled",
         "backup.persistence.enabled",
     }

@@ -4,7 +4,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from tools.chart.front_values import LABEL
+from tools.chart.front_values import LABEL, Word
 from tools.chart.part import Account, Count, Filled, Image, Part, Pod, Resources, SecretKeys, sized
 
 Namespace = Annotated[str, Field(pattern=rf"^{LABEL}$", max_length=63)]
@@ -19,6 +19,21 @@ class ConsoleToken(Part):
     """Key of the token in the Secret. It requires the scopes `audit`, `review` and `label`."""
 
 
+class Impersonation(Part):
+    """For an API server that does not trust the OIDC provider."""
+
+    enabled: bool = False
+    """Let the console verify tokens and impersonate users. Anyone who can run a Pod with its
+    ServiceAccount can then act as those users, and forge their approvals."""
+    prefix: Annotated[str, Field(pattern=r"^[a-z0-9.-]+:$")] = "oidc:"
+    """Prefix of the users and groups in Kubernetes. Bind roles to the prefixed names."""
+    users: tuple[Word, ...] = ()
+    """Users to impersonate, without the prefix. `*` lets the ServiceAccount impersonate any user,
+    including the cluster's administrators."""
+    groups: tuple[Word, ...] = ()
+    """Groups to pass on, without the prefix. A user's other groups are ignored."""
+
+
 class ConsoleValues(Part):
     """The web console. It is installed if `front.hosts.console` is set."""
 
@@ -29,6 +44,8 @@ class ConsoleValues(Part):
     """The console's ledger token."""
     store_credentials: SecretKeys = SecretKeys()
     """Secret with credentials that can read MLflow's bucket. Defaults to those of MLflow."""
+    impersonation: Impersonation = Impersonation()
+    """For an API server that does not trust the OIDC provider."""
     replicas: Count = 1
     """Number of replicas. With more than one, a PodDisruptionBudget is created."""
     image: Image = Image(repository="sluice-components")

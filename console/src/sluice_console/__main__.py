@@ -15,7 +15,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from sluice_console.app import create_app
-from sluice_console.front_login import FrontLogin
+from sluice_console.front_login import FrontLogin, ImpersonatingLogin
 from sluice_console.links import Links
 from sluice_console.settings import Settings, read_settings
 
@@ -34,7 +34,7 @@ def main() -> int:
         logging.getLogger(name).setLevel(logging.ERROR)
     try:
         settings = read_settings(os.environ)
-        app = _build_app(settings)
+        app = build_app(settings)
     except KNOWN_ERRORS as error:
         sys.stderr.write(f"{format_error(error)}\n")
         return 1
@@ -56,7 +56,8 @@ def main() -> int:
     return 0
 
 
-def _build_app(settings: Settings) -> ASGIApp:
+def build_app(settings: Settings) -> ASGIApp:
+    """Return the console for a Pod."""
     backends = Backends(
         namespaces=frozenset(settings.backend_namespaces),
         ledger=settings.ledger,
@@ -66,6 +67,8 @@ def _build_app(settings: Settings) -> ASGIApp:
     )
     sessions = PodSessions(settings.account, settings.namespace, settings.namespaces, backends)
     links = Links(mlflow=settings.mlflow_link, kubeflow=settings.kubeflow_link)
+    if impersonation := settings.impersonation:
+        return create_app(ImpersonatingLogin(settings, sessions, impersonation), links)
     return create_app(FrontLogin(settings, sessions), links)
 
 

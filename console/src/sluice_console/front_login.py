@@ -11,9 +11,11 @@ from sluice.services.access import Access, is_login_rejected
 from sluice.services.cluster.pod_sessions import PodSessions
 from sluice.services.error_messages import KNOWN_ERRORS
 from starlette.requests import Request
+from typing_extensions import override
 
+from sluice_console.id_tokens import TokenVerifier, map_identity
 from sluice_console.problems import RefusalError
-from sluice_console.settings import Settings
+from sluice_console.settings import Impersonation, Settings
 
 TOKEN_HEADER: Final = "x-sluice-id-token"  # noqa: S105 - the name of a header
 _JWT: Final = re.compile(r"[\w-]+\.[\w-]+\.[\w-]+", re.ASCII)
@@ -45,6 +47,11 @@ class FrontLogin:
                 f"Open https://{self._settings.host} in a browser to log in. For scripts, use the"
                 " `sluice` command.",
             )
+        access = self._admit(token)
+        request.state.user = access.user  # for error pages: roles are bound to this name
+        return access
+
+    def _admit(self, token: str) -> Access:
         access = Access(self._sessions.use_token(token))
         try:
             access.authenticate()
@@ -62,6 +69,24 @@ class FrontLogin:
             " its authentication configuration, and its log has the exact cause. Until then, run"
             " `sluice console --context NAME` on your machine."
         )
+
+
+class ImpersonatingLogin(FrontLogin):
+    """Verifies each request's token itself, for an API server that does not trust the issuer."""
+
+    def __init__(
+        self, settings: Settings, sessions: PodSessions, impersonation: Impersonation
+    ) -> None:
+        super().__init__(settings, sessions)
+        self._impersonation = impersonation
+        self._verifier = TokenVerifier(settings.issuer, impersonation)
+
+    @override
+    def _admit(self, token: str) -> Access:
+        user, groups = map_identity(self._verifier.verify(token), self._impersonation)
+        access = Access(self._sessions.impersonate(user, groups))
+        access.authenticate()
+        return access
 
 
 def _has_expired(token: str) -> bool:

@@ -46,5 +46,5 @@ def render_page(
 
 def render_problem(request: Request, problem: Problem) -> Response:
     """Render the page for an error. It does not depend on any service."""
-    context = {"problem": problem, "user": "", "notice": None}
+    context = {"problem": problem, "user": getattr(request.state, "user", ""), "notice": None}
     return render_page(request, "console/problem.html", problem.status, context)

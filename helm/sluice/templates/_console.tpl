@@ -20,6 +20,32 @@
 {{- end }}
 {{- end }}
 
+{{- /* console.rules $: the list of the ServiceAccount's cluster-wide rules, which may be empty. */ -}}
+{{- define "console.rules" -}}
+{{- $rules := list }}
+{{- if include "console.namespaces" . | fromJsonArray | empty }}
+{{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "namespaces") "verbs" (list "list")) }}
+{{- end }}
+{{- with .Values.console.impersonation }}{{- if .enabled }}
+{{- if not .users }}
+{{- fail "sluice: console.impersonation.users: no user could log in; list the users that the console may impersonate" }}
+{{- end }}
+{{- if eq .prefix "system:" }}
+{{- fail "sluice: console.impersonation.prefix: Kubernetes reserves system:; use another prefix, such as oidc:" }}
+{{- end }}
+{{- $prefix := .prefix }}
+{{- range $resource, $names := pick . "users" "groups" }}
+{{- $rule := dict "apiGroups" (list "") "resources" (list $resource) "verbs" (list "impersonate") }}
+{{- $prefixed := list }}
+{{- range $names }}{{ $prefixed = append $prefixed (print $prefix .) }}{{ end }}
+{{- if not (and (eq $resource "users") (has "*" $names)) }}{{ $_ := set $rule "resourceNames" $prefixed }}{{ end }}
+{{- /* An empty list of names would allow all. */}}
+{{- if $names }}{{ $rules = append $rules $rule }}{{ end }}
+{{- end }}
+{{- end }}{{- end }}
+{{- toJson $rules }}
+{{- end }}
+
 {{- /* console.environment $: the variables of the console. None is read from a ConfigMap, which team members can edit. */ -}}
 {{- define "console.environment" -}}
 {{- $hosts := .Values.front.hosts }}{{- $operator := .Values.operator }}
@@ -37,6 +63,13 @@
   "MLFLOW_HTTP_REQUEST_TIMEOUT" "10"
   "OMP_NUM_THREADS" "1"
 }}
+{{- if .Values.console.impersonation.enabled }}
+{{- $settings := omit .Values.console.impersonation "enabled" }}
+{{- range $name, $value := pick .Values.front.login "clientId" "jwksUri" "caBundle" "userClaim" "groupsClaim" }}
+{{- $_ := set $settings (snakecase $name) $value }}
+{{- end }}
+{{- $_ := set $plain "SLUICE_CONSOLE_IMPERSONATION" (toJson $settings) }}
+{{- end }}
 {{- $secret := dict }}
 {{- $urls := default dict $operator.secretUrls }}
 {{- $isSplit := or $operator.settings.mlflowTrackingUrl (and $urls.existingSecret $urls.mlflowTrackingKey) }}

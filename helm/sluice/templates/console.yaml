@@ -7,7 +7,7 @@
 {{- $name := include "sluice.fullname" $chart }}
 {{- $labels := include "sluice.labels" $chart }}
 {{- $selector := include "sluice.selector" $chart }}
-{{- $listsNamespaces := include "console.namespaces" . | fromJsonArray | empty }}
+{{- $rules := include "console.rules" . | fromJsonArray }}
 {{- $token := tpl (default .Values.operator.ledgerToken.existingSecret $values.ledgerToken.existingSecret) . }}
 apiVersion: apps/v1
 kind: Deployment
@@ -59,7 +59,7 @@ spec:
             {{- end }}
             - {name: tmp, mountPath: /tmp}
       volumes:
-        {{- if $listsNamespaces }}
+        {{- if $rules }}
         {{- include "sluice.apiToken" $chart | nindent 8 }}
         {{- else }}
         # Only the CA, because every request has the token of a user.
@@ -82,7 +82,7 @@ spec:
 {{ include "sluice.service" (list $chart (dict "http" 8080)) }}
 ---
 {{ include "sluice.budget" (list $chart $values.replicas $selector) }}
-{{- if $listsNamespaces }}
+{{- if $rules }}
 {{- $role := printf "%s-%s" .Release.Namespace $name }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -90,8 +90,7 @@ kind: ClusterRole
 metadata:
   name: {{ $role }}
   labels: {{- $labels | nindent 4 }}
-rules:
-  - {apiGroups: [""], resources: [namespaces], verbs: [list]}
+rules: {{- toYaml $rules | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

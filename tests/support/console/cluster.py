@@ -42,8 +42,6 @@ from support.serving.process import free_ports
 
 HOST = "console.example.com"
 ADDRESS = f"https://{HOST}"
-HOME = "sluice"
-"""The namespace of the release."""
 VALUES = (f'front.hosts.console="{HOST}"',)
 _RBAC = "rbac.authorization.k8s.io"
 _OTHER_HOSTS = ("mlflow", "pipelines", "ledger", "predictions")
@@ -140,7 +138,7 @@ def running_console(
         stack.enter_context(_trusting(plane, front))
         if ledger_token:
             (folder / "ledger-token").write_text(ledger_token)
-        given = _prepare_pod(plane, front.objects, folder, port) | dict(variables)
+        given = prepare_pod(plane, front.objects, folder, port) | dict(variables)
         words = [f"{name}={value}" for name, value in given.items()]
         command = ["/usr/bin/env", *words, sys.executable, "-m", "sluice_console"]
         process = Process(command, folder / "console.log")
@@ -156,9 +154,9 @@ def running_console(
         yield ConsoleSite(front=front, process=process, port=port, proxy=proxy)
 
 
-def render_console(*sets: str) -> tuple[Object, ...]:
+def render_console(*sets: str, namespace: str = "sluice") -> tuple[Object, ...]:
     """Return the objects of the example with the console's host."""
-    return rendered(build_values(*VALUES, *sets))
+    return rendered(build_values(*VALUES, *sets), namespace)
 
 
 def read_variables(objects: Sequence[Object]) -> dict[str, Any]:
@@ -170,7 +168,7 @@ def read_variables(objects: Sequence[Object]) -> dict[str, Any]:
     }
 
 
-def _prepare_pod(
+def prepare_pod(
     plane: ControlPlane, objects: Sequence[Object], folder: Path, port: int
 ) -> dict[str, str]:
     """Create the chart's ServiceAccount and role, and return the variables without cluster URLs."""
@@ -178,12 +176,13 @@ def _prepare_pod(
     account.mkdir()
     (account / "ca.crt").write_bytes((plane.folder / "ca.crt").read_bytes())
     with plane.client() as client:
-        client.post("/api/v1/namespaces", json={"metadata": {"name": HOME}})
-        accounts = f"/api/v1/namespaces/{HOME}/serviceaccounts"
         own = named(objects, "ServiceAccount", "sluice-console")
+        home = own["metadata"]["namespace"]
+        client.post("/api/v1/namespaces", json={"metadata": {"name": home}})  # it may exist
+        accounts = f"/api/v1/namespaces/{home}/serviceaccounts"
         client.post(accounts, json=own).raise_for_status()
         for one in objects:
-            if one["metadata"]["name"] == f"{HOME}-sluice-console":
+            if one["metadata"]["name"] == f"{home}-sluice-console":
                 path = f"/apis/{_RBAC}/v1/{build_rbac_kind(one['kind']).plural}"
                 client.post(path, json=one).raise_for_status()
         issued = client.post(f"{accounts}/sluice-console/token", json={"spec": {}})

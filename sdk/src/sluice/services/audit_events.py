@@ -157,9 +157,9 @@ def _locate_pending(target: Target, role: str) -> tuple[EventFolder, str]:
     """Return the folder of the undelivered events that need a token, and their namespace."""
     if not target.is_cluster:
         return EventFolder(target.home / PENDING_AUDIT), NAMESPACE
-    from sluice_kube.login import default_namespace, login  # noqa: PLC0415 - slow to import
+    from sluice.services.cluster.installation import log_in  # noqa: PLC0415 - slow to import
 
-    namespace = target.namespace or default_namespace(target.kubeconfig, target.context)
-    name = derive_event_id(login(target.kubeconfig, target.context).host, namespace, role)
+    api, namespace, _ = log_in(target)
+    name = derive_event_id(api.host, namespace, role)
     state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
     return EventFolder(state / "sluice" / PENDING_AUDIT / name), namespace

@@ -40,6 +40,17 @@ class PodSessions:
         """Return a target that sends a user's bearer token."""
         return self._build_target([("Authorization", f"Bearer {token}")])
 
+    def impersonate(self, user: str, groups: Sequence[str]) -> Target:
+        """Return a target that acts as a user whom the caller has authenticated.
+
+        Raises:
+            LoginError: The ServiceAccount's token is not mounted.
+        """
+        memberships = (("Impersonate-Group", one) for one in groups)
+        return self._build_target(
+            [self._read_own_login(), ("Impersonate-User", user), *memberships]
+        )
+
     def _build_target(self, headers: Sequence[tuple[str, str]]) -> Target:
         session = Session(
             api=self._anonymous.with_credentials(headers),
