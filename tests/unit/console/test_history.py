@@ -10,13 +10,18 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from zipfile import ZipFile
 
+import httpx
 import pytest
 from sluice.errors import NotFoundError
 from sluice.services.audit_trail import questions
 from sluice.services.audit_trail.browsing import archive_dossier, read_entry_page
 from sluice.services.audit_trail.trail import AuditSource
 from sluice.services.target import Target
+from sluice_console.app import create_app
+from sluice_console.links import Links
+from sluice_console.login import SecretLogin
 from sluice_console.screens import audit
+from sluice_console.server import serve_app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_ledger.audit import AuditEvent, AuditKind
@@ -70,6 +75,22 @@ def test_the_history_has_the_attempts_models_metrics_and_people(site, console):
     )
     assert page["activities"].count("PromoteFull churn/2 Month end") == 1
     assert f"{VALIDATOR} Approve as Validator churn/2 Checked <b>by group</b>" in page["activities"]
+
+
+@pytest.mark.usefixtures("site", "console")
+def test_the_history_links_to_mlflow_and_kubeflow():
+    login = SecretLogin(Target())
+    links = Links(mlflow="https://mlflow.example", kubeflow="https://pipelines.example")
+    with serve_app(create_app(login, links), login.secret, 0) as address:
+        page = address.replace("/?", f"{PAGE}?")
+        text = httpx.get(page, follow_redirects=True, timeout=60, trust_env=False).text
+    assert set(re.findall(r'href="https://([^"]+)"', text)) == {
+        "mlflow.example",
+        "mlflow.example/#/models/churn/versions/1",
+        "mlflow.example/#/models/churn/versions/2",
+        "mlflow.example/#/runs/run-2",
+        "pipelines.example",
+    }
 
 
 def test_the_history_keeps_the_recent_past_without_the_ledger_and_the_registry(site, console):
