@@ -6,11 +6,16 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
+from sluice.services.target import Target
 from support.cli.plain_log import assert_plain_log
+from support.console.client import Html, open_console
+from support.eventually import eventually
 
 ROOT = Path(__file__).parents[2]
 SLUICE = Path(sys.executable).with_name("sluice")
@@ -18,7 +23,29 @@ SLUICE = Path(sys.executable).with_name("sluice")
 
 def run_demo(out: Path, *options: str) -> "subprocess.Popen[bytes]":
     command = [SLUICE, "demo", ROOT / "examples" / "flights", "--out", out, *options]
-    return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    with (out / "output.log").open("wb") as log:
+        return subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=subprocess.STDOUT)
+
+
+def follow_console(demo: "subprocess.Popen[bytes]", log: Path) -> Iterator[tuple[int, str]]:
+    """Yield the status and the text of the pages that a browser shows until the demo ends."""
+
+    def find_address() -> "re.Match[str] | None":
+        return re.search(r"(http://\S+)/\?token=\S+(?=\n)", log.read_text(errors="replace"))
+
+    eventually(lambda: find_address() or demo.poll() is not None, within=120)
+    address = find_address()
+    assert address, log.read_text(errors="replace")[-4000:]
+    with httpx.Client(base_url=address[1], timeout=120, trust_env=False) as browser:
+        browser.get(address[0])
+        while demo.poll() is None:
+            with suppress(httpx.TransportError):  # the console stops just before the demo
+                overview = browser.get("/")
+                links = re.findall(r'class="title" href="(/deployments/.+?)"', overview.text)
+                shown = overview, *map(browser.get, links)
+                yield from ((page.status_code, Html(page)["content"]) for page in shown)
+            with suppress(subprocess.TimeoutExpired):
+                demo.wait(2)
 
 
 @pytest.fixture(scope="module")
@@ -32,12 +59,20 @@ def busy() -> float:
 
 
 @pytest.fixture(scope="module")
-def played(tmp_path_factory: pytest.TempPathFactory, busy: float) -> Iterator[Path]:
+def pages() -> list[tuple[int, str]]:
+    """What the console has shown during the demo. `played` fills it."""
+    return []
+
+
+@pytest.fixture(scope="module")
+def played(tmp_path_factory: pytest.TempPathFactory, busy: float, pages) -> Iterator[Path]:
     out = tmp_path_factory.mktemp("demo")
     demo = run_demo(out, "--port", "19100")
-    said, _ = demo.communicate(timeout=800)
-    assert demo.returncode == 0, said[-4000:].decode(errors="replace")
-    (out / "output.log").write_bytes(said)
+    try:
+        pages += follow_console(demo, out / "output.log")
+    finally:
+        demo.terminate()
+    assert demo.wait() == 0, (out / "output.log").read_text(errors="replace")[-4000:]
     yield out
     assert left_behind(out) == []
 
@@ -98,6 +133,18 @@ def test_every_decision_replays_exactly(summary):
 def test_redirected_output_is_a_readable_log(played):
     # Decode the bytes, because text mode would translate carriage returns.
     assert_plain_log((played / "output.log").read_bytes().decode())
+
+
+def test_the_rollouts_can_be_followed_in_the_console(played, pages):
+    assert "?token=" in (played / "output.log").read_text().splitlines()[0]
+    assert {status for status, _ in pages} == {200}
+    assert any(re.search(r"/2 · \d+% (of traffic|mirrored)", text) for _, text in pages)
+
+
+def test_the_console_can_be_opened_again_and_explains_the_last_rollback(played):
+    assert f"sluice console --home {played / 'home'}\n" in (played / "output.log").read_text()
+    with open_console(Target(home=played / "home")) as console:
+        assert "/4 was rolled back, because" in console.read("/")["findings"]
 
 
 def test_the_report_is_self_contained(played):

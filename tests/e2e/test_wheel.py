@@ -1,7 +1,9 @@
 """Installation from the wheel, a checkout and a Git URL, and the Python API in an empty folder."""
 
+import html
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -14,6 +16,8 @@ from sluice.services.target import DEFAULT_WORKSPACE, Target
 from sluice_components.register.same_model import digest_model
 from sluice_components.registry import folder_of
 from sluice_package.package import ModelPackage
+from support.console.client import ConsoleClient, Html
+from support.eventually import eventually
 from support.house import ROOT, version
 from support.notebook import run_notebook
 from support.portable import remove_linux_calls_from
@@ -22,6 +26,12 @@ from support.serving.process import free_ports
 UV = ROOT / ".uv" / "bin" / "uv"
 PIP = (ROOT / ".uv" / "bin" / "pip", "--python", sys.executable)
 URL = f"git+file://{ROOT}"
+CHURN = "/deployments/default/churn"
+SCREENS = (
+    *("/", "/incidents", "/features", "/audit", CHURN),
+    *(f"{CHURN}/{tab}" for tab in ("approval", "monitor", "history", "review")),
+    *(f"/static/{name}" for name in ("sluice.css", "console.js", "icon.svg")),
+)
 DATA = """
 from sklearn.datasets import make_classification
 import pandas as pd
@@ -49,6 +59,37 @@ def run(*command: str | Path, **more) -> str:
 
 def find_python(environment: dict[str, str]) -> Path:
     return Path(environment["UV_TOOL_DIR"], "sluice", "bin", "python")
+
+
+def check_console(inside: dict) -> None:
+    """Request every screen and asset, with the wheel's versions of FastAPI."""
+    command = ["sluice", "console", "--port", "0"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **inside) as server:
+        try:
+            address = server.stdout.readline().strip()
+            base = address.partition("/?")[0]
+            with ConsoleClient(base_url=base, timeout=120, trust_env=False) as console:
+                console.get(address)
+                assert set(SCREENS) <= crawl(console)
+                eventually(lambda: "roc_auc" in console.get(f"{CHURN}/approval").text, within=120)
+                assert "page" in console.read("/?page=x", 400)["cause"]
+                assert "expired" in Html(console.post(f"{CHURN}/actions/pause?revision=a"))["cause"]
+        finally:
+            server.terminate()
+
+
+def crawl(console: ConsoleClient) -> set[str]:
+    """Request one address of each path that the pages refer to, and return the paths."""
+    found, waiting = {"/"}, ["/"]
+    while waiting:
+        response = console.get(waiting.pop())
+        assert response.status_code == 200, f"{response.url}\n{response.text}"
+        for link in map(html.unescape, re.findall(r'(?:href|src)="([^"#]+)', response.text)):
+            assert re.match("/(?!/)", link), f"{response.url} refers to another origin"
+            if (path := link.partition("?")[0]) not in found:
+                found.add(path)
+                waiting.append(link)
+    return found
 
 
 @pytest.fixture(scope="module")
@@ -90,6 +131,10 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
         metadata = f"sluice-{version()}.dist-info/METADATA"
         assert (tmp_path / metadata).read_bytes() == archive.read(metadata)
     assert {"sluice/__init__.py", "sluice_serving/runtime.py"} <= set(names)
+    templates = (
+        path for unit in ("console", "sdk", "ui") for path in ROOT.glob(f"{unit}/src/**/*.html")
+    )
+    assert {path.as_posix().rpartition("/src/")[2] for path in templates} <= set(names)
     assert [name for name in names if not (tmp_path / name).exists()] == []
 
 
@@ -114,6 +159,7 @@ def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment
         record = json.dumps({"age": 0.5, "tenure": 1, "minutes": -1, "charges": 0})
         url = f"http://127.0.0.1:{port}/v2/models/churn/infer"
         assert "prediction" in run("curl", "--silent", "--fail-with-body", url, "--json", record)
+        check_console(inside)
     finally:
         run("sluice", "down", **inside)
 

@@ -14,6 +14,7 @@ from rich.text import Text
 from sluice.services.demo.display import RolloutSeries
 from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
 from sluice.services.demo.scenario import ScenarioRollout
+from sluice.services.target import Target
 
 from sluice_cli.output import TitledPanel, console, print_heading, print_line
 from sluice_cli.rollout_view import render_rollout
@@ -26,6 +27,21 @@ RECENT_SECONDS = 5.0
 
 class TerminalDisplay:
     """Shows the stages of a demo on standard output."""
+
+    def __init__(self) -> None:
+        self._invitation = ""
+        """The line with the console's address, which is repeated after the training's output."""
+
+    @contextmanager
+    def show_console(self, target: Target) -> Iterator[None]:
+        """Serve the web console on a free port while the block lasts, and print its address."""
+        from sluice_console.server import serve_console  # noqa: PLC0415 - slow to import
+
+        with serve_console(target, 0) as address:
+            self._invitation = f"follow the demo in the console: {address}"
+            self.show_line(self._invitation)
+            self.show_line("its deployment appears there after the training")
+            yield
 
     def show_heading(self, text: str) -> None:
         """Start a section."""
@@ -49,6 +65,8 @@ class TerminalDisplay:
 
     def show_rollouts(self, series: RolloutSeries) -> None:
         """Run the series, and show the scenario, the user traffic and the current rollout."""
+        if self._invitation:
+            self.show_line(f"\n{self._invitation}")
         if not console.is_terminal:
             series.run(partial(_log_rollout, series))
             return

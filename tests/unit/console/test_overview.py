@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from copy import deepcopy
 
 import pytest
+from sluice.services.demo.workspace import reserve_folder
 from sluice.services.target import Target
 from sluice_console.screens.overview import FINDINGS_PER_PAGE, ROWS_PER_PAGE
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
@@ -174,6 +175,15 @@ def test_markup_in_owners_and_incidents_stays_text(fleet, tmp_path):
     assert "img" not in page.tags
     assert markup in page["findings"]
     assert markup in page["rows"]
+
+
+def test_a_demo_that_is_still_training_is_announced(tmp_path):
+    (tmp_path / "project").mkdir()
+    (tmp_path / "project" / "demo.yaml").touch()
+    with open_console(Target(home=tmp_path / "home")) as console:
+        with reserve_folder(tmp_path):
+            assert "training its models" in console.read("/")["demo"]
+        assert "demo" not in console.read("/")
 
 
 def test_a_missing_state_directory_is_named_and_not_created(tmp_path):

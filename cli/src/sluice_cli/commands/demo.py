@@ -28,6 +28,7 @@ def demo(  # noqa: PLR0913 - each is an option of the command
 ) -> None:
     """Train a model and three candidates on real data, and roll them out under live traffic.
 
+    The demo prints the address of a web console, in which you can follow the rollouts.
     With --namespace, the demo runs in a cluster, and its deployment keeps serving afterwards.
     """
     from sluice.services.demo.run import run_cluster_demo, run_demo

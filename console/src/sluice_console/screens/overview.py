@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from fastapi import APIRouter, Response
+from sluice.services.demo.workspace import is_demo_running
 from sluice.services.overview.attention import Finding
 from sluice.services.overview.listing import LIST_DEPLOYMENTS, read_overview
 
@@ -49,6 +50,7 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
     ]
     findings = [one for one in overview.findings if topic in {"", one.topic.name.lower()}]
     namespaces = list(dict.fromkeys(row.namespace for row in overview.rows))
+    target = visit.access.select(namespace or (namespaces or visit.access.namespaces)[0])
     pages = {"page": page if page > 1 else None, "needs": needs if needs > 1 else None}
     query = {"namespace": namespace, "q": q, "phase": phase, "risk": risk, "topic": topic}
     return visit.render(
@@ -61,7 +63,8 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
         vary=partial(build_link, **query, **pages),
         locate=_locate,
         namespaces=namespaces,
-        target=visit.access.select(namespace or (namespaces or visit.access.namespaces)[0]),
+        target=target,
+        is_demo=not (overview.rows or target.is_cluster) and is_demo_running(target.home),
     )
 
 

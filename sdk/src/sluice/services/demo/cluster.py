@@ -90,7 +90,8 @@ class ClusterDemo:
         """Show how to inspect and delete the deployment, which keeps serving."""
         name = self._scenario.deployment
         self._display.show_heading(f"{name} is still serving")
-        for words in (("rollout", "explain", name), ("monitor", name), ("open",), ("delete", name)):
+        looks = ("console",), ("rollout", "explain", name), ("monitor", name), ("open",)
+        for words in (*looks, ("delete", name)):
             self._display.show_line(self._target.format_command(*words))
 
     def _build_requests(self, folder: Path) -> Iterator[Request]:

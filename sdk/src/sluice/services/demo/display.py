@@ -13,6 +13,7 @@ from sluice.services.demo.rollout import FinishedRollout, run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
 from sluice.services.rollout_view import RolloutView, build_view
+from sluice.services.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +66,10 @@ class Display(Protocol):
 
     def show_activity(self, text: str) -> AbstractContextManager[object]:
         """Show that something is running while the block lasts."""
+        ...
+
+    def show_console(self, target: Target) -> AbstractContextManager[object]:
+        """Serve the web console while the block lasts, and show its address."""
         ...
 
     def show_training(self, file: Path, workspace: Path) -> None:

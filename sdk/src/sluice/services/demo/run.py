@@ -35,7 +35,8 @@ def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
         ExternalError: A rollout did not have the outcome that demo.yaml specifies.
     """
     scenario = DemoScenario.load(project / "demo.yaml")
-    with reserve_folder_and_port(out, port):
+    target = Target(home=out / "home")
+    with reserve_folder_and_port(out, port), display.show_console(target):
         began = time.monotonic()
         folder = copy_project(project, out)
         prepare_data(scenario, folder, display.show_activity)
@@ -48,6 +49,10 @@ def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
             time.monotonic() - began, series.generator.responses, series.finished
         )
         _write_reports(summary, series, out, display)
+    display.show_heading("the demo has stopped, and its state is kept")
+    display.show_line(f"to open the console again: {target.format_command('console')}")
+    resume = target.format_command("up", "--workspace", str(out / "workspace"))
+    display.show_line(f"to serve its model again: {resume}")
     _check_outcomes(summary)
 
 
@@ -63,7 +68,7 @@ def run_cluster_demo(
     from sluice.services.demo.cluster import ClusterDemo  # noqa: PLC0415 - slow to import
 
     scenario, began = DemoScenario.load(project / "demo.yaml"), time.time()
-    with connect(target) as installation, reserve_folder(out):
+    with connect(target) as installation, reserve_folder(out), display.show_console(target):
         demo = ClusterDemo(scenario, target, installation, display, job=job)
         folder = copy_project(project, out)
         prepare_data(scenario, folder, display.show_activity)

@@ -44,6 +44,12 @@ def reserve_folder(out: Path) -> Iterator[None]:
         yield
 
 
+def is_demo_running(home: Path) -> bool:
+    """Return whether a state directory belongs to a demo that is running now."""
+    is_demo = (home.parent / "project" / "demo.yaml").exists()
+    return is_demo and lock_owner_pid(Home(root=home.parent)) is not None
+
+
 def _already_running(out: Path, pid: str) -> ExternalError:
     return ExternalError(
         f"{out}: another demo is using this folder (pid {pid or 'unknown'}); wait for it, or "
