@@ -17,6 +17,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from sluice_console.app import create_app
 from sluice_console.front_login import FrontLogin, ImpersonatingLogin
 from sluice_console.links import Links
+from sluice_console.server import tune_process
 from sluice_console.settings import Settings, read_settings
 
 HEALTH_PATH: Final = "/healthz"
@@ -40,6 +41,7 @@ def main() -> int:
         return 1
     # uvicorn raises the signal again after a graceful shutdown, which is not a failure.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    tune_process()
     uvicorn.run(
         _add_health(app),
         host=settings.bind,

@@ -37,10 +37,11 @@ def console(
     """
     import webbrowser
 
-    from sluice_console.server import serve_console
+    from sluice_console.server import serve_console, tune_process
 
     from sluice_cli.output import print_json, print_progress
 
+    tune_process()
     with suppress(KeyboardInterrupt), serve_console(target, port) as address:
         if output is Output.JSON:
             print_json({"url": address})
