@@ -147,7 +147,7 @@ def main() -> None:
             roll_out_worse_model(folder, port)
             capture_terminal(folder, "rollout get churn", "status.png")
             sluice(folder, "rollout explain churn --html explain.html")
-            capture_page(folder / "explain.html", "rollback.png", 1000, 524)
+            capture_page(folder / "explain.html", "rollback.png", 1000, 860)
         finally:
             sluice(folder, "down")
 

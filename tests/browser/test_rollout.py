@@ -16,7 +16,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from support.cli.demo_played import taken_back
+from support.cli.demo_played import answer, taken_back
 from support.console.browser import check_page, open_page, visit
 from support.console.rollouts import (
     ADDRESS,
@@ -96,7 +96,9 @@ def test_the_reports_show_the_outcome_and_the_harmed_segment(browser, tmp_path):
     record = load_attempt(Target(home=laptop.home.root), NAME, 2)
     write_report(tmp_path / "explain.html", record, select_decisions(record, ""))
     played = [taken_back(tmp_path / "demo")]
-    write_demo_report(tmp_path / "demo.html", build_summary(60, [], played), played)
+    write_demo_report(
+        tmp_path / "demo.html", build_summary(60, [answer(played[0].began)], played), played
+    )
     with open_page(browser, (tmp_path / "explain.html").as_uri()) as page:
         expect(page.locator("#status")).to_contain_text("group=new")
         check_page(page, "rollout-report")

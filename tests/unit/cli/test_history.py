@@ -184,7 +184,7 @@ def test_the_page_shows_weight_and_evidence_over_time(tmp_path, good):
     assert done.returncode == 0, done.stderr
     page = (tmp_path / "page.html").read_text()
     assert "<svg" in page
-    assert_message("\n".join(re.findall(r"<p [^>]*>(.*)</p>", page)[:2]))
+    assert_message("\n".join(re.findall(r"<p [^>]*>(.*?)</p>", page)[:2]))
     assert "Promoting" in page
 
 

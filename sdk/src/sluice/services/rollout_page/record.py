@@ -130,7 +130,10 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
     with _note_damage(record, "The saved gate evidence"):
         checkpoint = json.loads(status.get("checkpoint") or "{}")
         record.states = _STATES.validate_python(checkpoint.get("gates", {}))
-    for page in status.get("pages", ()):
+    pages = status.get("pages", ())
+    if pages and pages[0].get("number", 1) > 1:
+        record.notes.append(f"A long attempt keeps only its newest {len(pages)} journal pages.")
+    for page in pages:
         with _note_damage(record, f"Page {page.get('number')} of the journal"):
             key = page_name(run_name(name, number), page["number"])
             found = rollouts.cluster.get(ROLLOUT_RUN, rollouts.namespace, key) or {}
