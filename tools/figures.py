@@ -126,6 +126,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "make demo": ("demo/summary.json", demo),
     "bench/cli/start.py": ("bench/start.json", claims),
     "bench/console/overview.py": ("bench/console-overview.json", claims),
+    "bench/console/rollout.py": ("bench/console-rollout.json", claims),
     "bench/client/footprint.py": ("bench/footprint.json", claims),
     "bench/pipeline/changed_parameter.py": ("bench/changed-parameter.json", claims),
     "bench/pipeline/notebook_parameter.py": ("bench/notebook-parameter.json", claims),
