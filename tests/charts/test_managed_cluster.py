@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -116,6 +117,13 @@ def test_the_eks_example_gives_a_role_to_the_pods_that_use_s3() -> None:
     assert str({"name": "RCLONE_CONFIG_S3_ENV_AUTH", "value": "true"}) in str(users)
     (subject,) = named(objects, "RoleBinding", "sluice-model-server")["subjects"]
     assert subject["name"] == users["sluice-serving"]["serviceAccountName"]
+
+
+def test_the_eks_example_gives_a_role_to_the_readers_of_feature_views() -> None:
+    values = replace(eks("irsa"), sets=('seldon.featureStore.url="redis://valkey.example"',))
+    roles = find_roles(rendered(values))
+    readers = {name for name, role in roles.items() if role == "sluice-views"}
+    assert readers == {"sluice-feature-fill", "sluice-monitor"}
 
 
 def test_with_pod_identity_only_model_servers_need_an_annotation() -> None:
