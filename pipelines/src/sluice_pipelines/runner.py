@@ -91,6 +91,8 @@ class TrainingResult:
     """The comparison with the champion, if the project has one."""
     built: Path | None = None
     """The package that this run built. A reused version has the evaluation of an earlier run."""
+    signed_by: str = ""
+    """The ID of the key with which this run signed the package, if it did."""
 
     @property
     def package_path(self) -> Path:
@@ -205,6 +207,7 @@ def build_result(
     told = outputs["verdict"].metadata
     raw = run.task_outputs["ingest"]["raw"].metadata
     refit_rows = outputs["package"].metadata.get("refit_rows")
+    unsigned = [facts["warning"]] if "warning" in facts else []
     files = ("report", "verdict", "quarantine", "train", "holdout")
     return TrainingResult(
         model_name=facts["name"],
@@ -220,12 +223,13 @@ def build_result(
         seconds={step.name: step.seconds for step in run.steps},
         log=run.log,
         baseline=dict(told.get("baseline", {})),
-        warnings=(*raw.get("warnings", ()), *told.get("warnings", ())),
+        warnings=(*raw.get("warnings", ()), *told.get("warnings", ()), *unsigned),
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
         champion=unpack_report(Comparison, told.get("champion")),
         built=Path(outputs["package"].path),
+        signed_by=facts.get("signed_by", ""),
         refit_rows=None if refit_rows is None else int(refit_rows),
     )
 

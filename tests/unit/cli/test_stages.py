@@ -4,6 +4,7 @@ import json
 import shutil
 import stat
 import subprocess
+from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
@@ -12,10 +13,11 @@ import yaml
 from click.testing import CliRunner
 from sluice import Client, SluiceError, create_key
 from sluice_components.errors import SecretError
-from sluice_components.register.stage import RegistryLocation, register
+from sluice_components.register.stage import RegistryLocation, register, register_plain
 from sluice_core.api.governance import TrustedKey
 from sluice_core.api.load import load_documents
 from sluice_core.phase import Phase
+from sluice_core.signing.keys import PrivateKey
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
 from sluice_operator.laptop.home import Home
@@ -76,6 +78,15 @@ def model_signing(*words):
     from model_signing._cli import main  # noqa: PLC0415 - slow to import
 
     return CliRunner().invoke(main, [str(word) for word in words])
+
+
+def test_the_register_step_reports_the_key_that_signed(site, monkeypatch):
+    arguments = str(site.folder / "package"), asdict(site.place), ""
+    assert "signed_by" not in register_plain(*arguments)
+    monkeypatch.setenv("SLUICE_SIGNING_KEY", str(site.folder / "ci.key"))
+    assert (
+        register_plain(*arguments)["signed_by"] == PrivateKey.read(site.folder / "ci.key").public.id
+    )
 
 
 def test_a_new_key_is_private_and_prints_as_a_policy_entry(tmp_path):

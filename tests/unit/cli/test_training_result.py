@@ -1,5 +1,6 @@
 """What `sluice train` reports about a registered model."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -50,6 +51,9 @@ def test_metrics_are_shown_next_to_the_baseline_with_warnings_below():
     assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline
     assert told["warnings"] == list(result.warnings)
+    signed = summarize(replace(result, signed_by="0123456789abcdef" * 4))
+    assert signed.text.splitlines()[1] == "signed with the key 0123456789abcdef"
+    assert (len(signed.data["signed_by"]), "signed_by" in told) == (64, False)
 
 
 @pytest.mark.parametrize(

@@ -90,6 +90,13 @@ def register(
         RegistrationError: The package is incomplete or was modified after sealing.
         AcceptanceError: The model was not accepted. The message lists the failed rules.
     """
+    return _register(folder, location, report, serving)[0]
+
+
+def _register(
+    folder: Path, location: RegistryLocation, report: Path | None, serving: ServingReport | None
+) -> tuple[RegisteredVersion, dict[str, str]]:
+    """Return the version, and either the key's ID or why it was not used, if there is a key."""
     package = open_complete_package(folder)
     key = find_signing_key()
     client = _connect_with_retry(location.tracking_uri)
@@ -105,17 +112,20 @@ def register(
             raise
     elif serving and _is_active(client, version.run):
         log_serving(client, version.run, serving)
+    signing = {}
     if key and version.digest == package.digest:
         signature = sign_package(package, key)
         write_signature(version.source, location.tracking_uri, package.digest, signature)
+        signing["signed_by"] = key.public.id
     elif key:  # a tag selected this version, and any author can edit tags
         uri = f"models:/{version.name}/{version.version}"
-        log.warning("%s was reused and not signed; sign it with `sluice package sign`", uri)
+        signing["warning"] = f"{uri} was reused and not signed; sign it with `sluice package sign`"
+        log.warning("%s", signing["warning"])
     if pod := os.environ.get("KFP_POD_NAME"):
         client.set_model_version_tag(location.name, version.version, KUBEFLOW_POD_TAG, pod)
     _record(client, package, location, version)  # before the alias can start a rollout
     client.set_registered_model_alias(location.name, location.alias, version.version)
-    return version
+    return version, signing
 
 
 def _record(
@@ -186,8 +196,8 @@ def register_plain(
     """Run `register` with plain pipeline arguments."""
     values = json.loads(Path(serving).read_bytes()) if serving else None
     tested = ServingReport.model_validate(values) if values else None
-    version = register(Path(folder), RegistryLocation(**shelf), Path(report), tested)
-    return asdict(version) | ({"serving": pack_report(tested)} if tested else {})
+    version, signing = _register(Path(folder), RegistryLocation(**shelf), Path(report), tested)
+    return asdict(version) | signing | ({"serving": pack_report(tested)} if tested else {})
 
 
 def champion_source(tracking_uri: str, name: str) -> str:

@@ -10,6 +10,7 @@ from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import ReviewReport
+from sluice_core.signing.keys import SHORT_ID
 from sluice_pipelines.result_text import (
     format_rows,
     format_serving,
@@ -45,6 +46,7 @@ def summarize(result: TrainingResult, project: Project | None = None) -> Summary
     lines = [
         *(f"hint: {hint}" for hint in hints),
         _format_result(result),
+        result.signed_by and f"signed with the key {result.signed_by[:SHORT_ID]}",
         _format_metrics(result),
         result.champion and f"champion: {result.champion.describe()}",
         result.compilation,
@@ -70,6 +72,7 @@ def _to_dict(
         "model": f"models:/{result.model_name}/{result.version}",
         "digest": result.digest,
         "package": result.source,
+        **({"signed_by": result.signed_by} if result.signed_by else {}),
         "run": result.run_id,
         "metrics": dict(result.metrics),
         "baseline": dict(result.baseline),
