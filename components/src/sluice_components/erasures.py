@@ -1,7 +1,9 @@
 """Reads the list of erased subjects, so that training steps and fills can leave them out."""
 
 import os
+from collections.abc import Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from sluice_ledger.erasure import ErasureList
@@ -10,6 +12,7 @@ from sluice_ledger.errors import LedgerError, OutdatedServiceError, StoreError
 from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
 
 from sluice_components.errors import SourceError, StoreUnavailableError
+from sluice_components.retry import retry
 
 LEDGER_URL = "SLUICE_LEDGER_URL"
 
@@ -35,6 +38,14 @@ def load_erasures(base: Path | str = ".", url: str = "") -> ErasureList:
     except LedgerError as error:
         kind = StoreUnavailableError if isinstance(error, StoreError) else SourceError
         raise kind(f"cannot read the list of erased subjects: {error}", code=error.code) from error
+
+
+def load_training_erasures(base: Path | str, ledgers: Sequence[str]) -> ErasureList:
+    """Return the default list together with those of further ledgers. Outages are retried."""
+    erasures = ErasureList()
+    for url in ("", *ledgers):
+        erasures |= retry(partial(load_erasures, base, url), StoreUnavailableError)
+    return erasures
 
 
 def _read(url: str) -> ErasureList:

@@ -9,8 +9,8 @@ from typing import Any
 from sluice_ledger.erasure import ErasureList
 
 from sluice_components.environment import digest_json
-from sluice_components.erasures import load_erasures
-from sluice_components.errors import RegistryUnavailableError, SourceError, StoreUnavailableError
+from sluice_components.erasures import load_training_erasures
+from sluice_components.errors import RegistryUnavailableError, SourceError
 from sluice_components.ingest.stage import ingest_plain, parse_joins
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
@@ -89,10 +89,8 @@ def index_subjects_plain(index: str, copy: str, project: str, registry: Plain) -
 
 
 def _read_inputs(base: str, plan: PrivacyPlan) -> tuple[ErasureList, bytes]:
-    key, erasures = read_key() if plan.needs_key else b"", ErasureList()
-    for url in ("", *plan.ledgers) if plan.has_subjects else ():
-        erasures |= retry(partial(load_erasures, base, url), StoreUnavailableError)
-    return erasures, key
+    key = read_key() if plan.needs_key else b""
+    return load_training_erasures(base, plan.ledgers) if plan.has_subjects else ErasureList(), key
 
 
 def _digest_inputs(erasures: ErasureList, key: bytes) -> str:

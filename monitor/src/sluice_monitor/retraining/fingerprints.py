@@ -1,9 +1,11 @@
 """Computes digests of all inputs of a training run. Runs where the data is readable."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 from sluice_components.environment import digest_json, environment, source_digest
+from sluice_components.erasures import load_training_erasures
 from sluice_components.ingest.open_source import open_files
 from sluice_components.materialize.views import is_open_topic
 from sluice_components.project.config import Project, as_parameter
@@ -13,16 +15,19 @@ from sluice_core.api.trainingrun import Fingerprints
 from sluice_topics.address import Topic
 
 
-def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fingerprints:
+def take_fingerprints(
+    project: Project, base: Path | str, image: str = "", ledgers: Sequence[str] = ()
+) -> Fingerprints:
     """Return the current fingerprints of a project. Call this inside `keep_snapshots`.
 
     Args:
         project: The project to train.
         base: The directory against which relative sources are resolved.
         image: The image of the pipeline steps, if it differs from that of this process.
+        ledgers: The local ledgers whose erasure lists apply in addition to the default one.
 
     Raises:
-        SourceError: A source cannot be read.
+        SourceError: A source or an erasure list cannot be read.
     """
     data = [[file.digest() for file in open_files(base, source)] for source in project.sources]
     ends = {}
@@ -32,6 +37,8 @@ def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fi
             data[place] = [topic_id]
     if project.review_source is not None:
         data.append([digest_reviews(base, project.review_source)])
+    if project.has_subjects and (erasures := load_training_erasures(base, ledgers)):
+        data.append([erasures.version])
     parameters = as_parameter(project)
     function = parameters["features"].pop("function", None)
     return Fingerprints(

@@ -19,6 +19,7 @@ from sluice_components.errors import (
     StoreUnavailableError,
 )
 from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.privacy.ledgers import list_ledgers
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.register.cause import read_row_counts, tag_refused_run, tag_version
@@ -80,7 +81,9 @@ def carry_out(request: Request, options: TrainingOptions) -> Report:
         project, settings = _load_project(options.file, request.uri), _load_settings(options)
         with keep_snapshots():
             image = settings.image if options.uses_kubeflow else ""
-            inputs = take_fingerprints(project, settings.base or options.file.parent, image)
+            folder = options.file.parent
+            ledgers = list_ledgers(folder, options.workspace) if project.has_subjects else ()
+            inputs = take_fingerprints(project, settings.base or folder, image, ledgers)
             if not request.is_check:
                 report = _Training(request, options, project, settings).run()
     except (ComponentError, PipelineError, OSError) as error:
