@@ -177,6 +177,8 @@ def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path, capl
     )
     bodies = [add_plan(request_of(loans(3), id="named"), [7, "007", 8])]
     bodies += [request_of(loans(1), id=name) for name in ("lacking", "again")]
+    header = {"headers": {"x-sluice-subject": "ann"}}
+    bodies += [add_plan(request_of(loans(3), id="both", parameters=header), [9, 10, None])]
     loan = {"amount": 5000.0, "age": 40, "region": "north", "member": True}
     batch = RecordBatch(records=[loan | {"plan": 7}, loan], ids=["a", "b"], subjects=[None] * 2)
 
@@ -187,5 +189,7 @@ def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path, capl
 
     with SqliteLedger(file) as ledger:
         assert ledger.erase_subjects(["7"]).counts == {"requests": 1, "predictions": 2}
+        assert ledger.erase_subjects(["9"]).counts == {"requests": 1, "predictions": 1}
+        assert ledger.erase_subjects(["ann"]).counts == {"requests": 1, "predictions": 2}
     assert streamed["recorded"]["subject"] == [sha256(b"7").hexdigest(), None]
     assert caplog.text.count("lacks 'plan', the subject column") == 1

@@ -19,6 +19,7 @@ from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
 from sluice_components.ingest.views.history import open_session
 from sluice_components.materialize.views import OnlineView
+from sluice_components.privacy.exported_rows import ExportScreen
 
 TIME: Final = "event_timestamp"
 DEFINITIONS: Final = "sluice_views.py"
@@ -42,8 +43,12 @@ DATA = Path(__file__).resolve().parent / "data"
 '''
 
 
-def export_views(views: Sequence[OnlineView], folder: Path) -> dict[str, Path]:
+def export_views(
+    views: Sequence[OnlineView], folder: Path, screen: ExportScreen | None = None
+) -> dict[str, Path]:
     """Write the views to a new or existing Feast repository, replacing an earlier export.
+
+    With a screen, erased subjects are left out.
 
     Returns:
         The Parquet file of each view, by its name in Feast.
@@ -56,7 +61,7 @@ def export_views(views: Sequence[OnlineView], folder: Path) -> dict[str, Path]:
     _require_free_files(views, folder)
     (folder / "data").mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(prefix=".export-", dir=folder) as scratch, open_session() as session:
-        written = [_write_view(session, view.locate(), Path(scratch)) for view in views]
+        written = [_write_view(session, view.locate(), Path(scratch), screen) for view in views]
         # Only now, so that a failure leaves the earlier export whole.
         found = {file.stem: file.replace(folder / "data" / file.name) for file in written}
     (folder / DEFINITIONS).write_text("\n".join(_iter_definitions(views)), encoding="utf-8")
@@ -105,20 +110,28 @@ def _require_free_files(views: Sequence[OnlineView], folder: Path) -> None:
             )
 
 
-def _write_view(session: DuckDbSession, view: OnlineView, scratch: Path) -> Path:
+def _write_view(
+    session: DuckDbSession, view: OnlineView, scratch: Path, screen: ExportScreen | None
+) -> Path:
     spec, name = view.spec, _name_view(view.spec)
     types = {key.name: spec.types[key.column] for key in spec.keys} | {TIME: "timestamp"}
     schema = pa.schema(
         (column, _UTC if kind == "timestamp" else ARROW_TYPES[kind])
         for column, kind in (types | spec.features).items()
     )
-    events, file = load_events(session, view.source, spec, view.base), scratch / f"{name}.parquet"
+    events = (
+        screen.load_events(session, view)
+        if screen
+        else load_events(session, view.source, spec, view.base)
+    )
+    file = scratch / f"{name}.parquet"
     with convert_feature_errors(f"view {spec.name!r}"), pq.ParquetWriter(file, schema) as writer:
         times = session.write(build_change_times(spec, events, TIME), str(scratch / name))
         session.add_files("change_times", times)
         history = prepare_history(session, [spec], "change_times", [events], TIME)
         for batch in session.read(build_changes(spec, "change_times", history, TIME)):
-            writer.write_batch(batch.cast(schema))
+            rows = batch.cast(schema)
+            writer.write_batch(screen.filter_rows(view, rows) if screen else rows)
     return file
 
 

@@ -1,6 +1,7 @@
 """Batches of records submitted to the ledger, and their outcomes."""
 
 import hashlib
+import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -14,6 +15,7 @@ MAX_REPORTED = 100
 """Maximum conflicts and rejections listed individually per request. All of them are counted."""
 ALL_ROWS = -1
 """The row that stands for a whole request."""
+_TWO_DIGESTS = re.compile("[0-9a-f]{64} [0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,6 +131,16 @@ def digest_user(user: str) -> str:
     return hashlib.sha256(user.encode(errors="replace")).hexdigest()
 
 
+def join_subjects(first: str | None, second: str | None) -> str | None:
+    """Return the `row_subject` of a row that is about up to two people, given their digests."""
+    return f"{first} {second}" if first and second and first != second else first or second
+
+
+def split_subject(text: str) -> list[str]:
+    """Return the digests that `join_subjects` has joined. Any other text is one subject."""
+    return text.split() if _TWO_DIGESTS.fullmatch(text) else [text]
+
+
 def find_subjects(records: Sequence[Any]) -> tuple[RequestSubject, ...]:
     """Return the subjects of requests and rows that some records of one type name."""
     named = [(one.request_id, ALL_ROWS, one.subject) for one in records if one.subject]
@@ -149,7 +161,8 @@ def find_block_subjects(blocks: Sequence[PredictionBlock]) -> tuple[RequestSubje
 def _link(named: Iterable[tuple[str, int, str]]) -> tuple[RequestSubject, ...]:
     return tuple(
         RequestSubject(request_id=request_id, subject=sha256_digest(subject), row=row)
-        for request_id, row, subject in dict.fromkeys(named)
+        for request_id, row, text in dict.fromkeys(named)
+        for subject in split_subject(text)
     )
 
 

@@ -30,7 +30,7 @@ class Prediction:
     is, so pass the result of `sluice_ledger.batch.digest_user`."""
     row_subject: str | None = None
     """Identifies the person that this row is about, in the same way. Erasing that person deletes
-    only this row. Gates do not count it as a user."""
+    only this row. Gates do not count it as a user. For two people, use `join_subjects`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

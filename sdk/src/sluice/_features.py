@@ -167,17 +167,20 @@ class Features(ClientBase):
 
     @public
     def export_features(
-        self, folder: PathLike = "feature_repo", *, project: PathLike | None = None
+        self, folder: PathLike = "feature_repo", *, project: PathLike | None = None, store: str = ""
     ) -> dict[str, Path]:
         """Export the project's views to a Feast repository, and return each view's Parquet file.
+
+        Erased subjects and forgotten entities are left out.
 
         Args:
             folder: A new or existing Feast repository.
             project: The project file.
+            store: The URL of the online store.
         """
         from sluice.services.features.export import export_features
 
-        return export_features(self._build_scope(project, "").project, make_absolute(folder))
+        return export_features(self._build_scope(project, store), make_absolute(folder))
 
     def _build_scope(self, project: PathLike | None, store: str, base: str = "") -> "Scope":
         from sluice.services.features.inventory import Scope

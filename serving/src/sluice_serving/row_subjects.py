@@ -4,7 +4,7 @@ import logging
 from collections.abc import Sequence
 from typing import Any
 
-from sluice_ledger.batch import digest_user
+from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.records import canonical_text
 from sluice_package.subjects import SubjectColumn, spell_subject
 
@@ -18,7 +18,7 @@ Digests = list[str | None]
 
 
 class SubjectFinder:
-    """Uses the subject that a request names, or else the column in the project's `subject`."""
+    """Uses both the subject that a request names and the column in the project's `subject`."""
 
     def __init__(self, default: SubjectColumn | None, inputs: Sequence[str]) -> None:
         """`inputs` are the names of the contract's columns, for rows that have no names."""
@@ -26,15 +26,19 @@ class SubjectFinder:
         self._has_warned = False
 
     def find(self, identity: RequestIdentity, tensors: Inputs, rows: int) -> Digests | None:
-        """Return the digest of each row's subject, or None if the request names none.
+        """Return the `row_subject` of each row, or None if the request has no subjects.
 
         Raises:
             RejectedRequestError: The request names a subject column that it does not have.
         """
-        if not (name := identity.subject_column):
-            if identity.row_subject:
-                return [identity.row_subject] * rows
+        if (named := self._find_named(identity, tensors, rows)) is None:
             return self.find_default(tensors, rows)
+        defaults = self.default and self._read(tensors, self.default.name, rows)
+        return list(map(join_subjects, named, defaults)) if defaults else named
+
+    def _find_named(self, identity: RequestIdentity, tensors: Inputs, rows: int) -> Digests | None:
+        if not (name := identity.subject_column):
+            return [identity.row_subject] * rows if identity.row_subject else None
         if (digests := self._read(tensors, name, rows)) is None:
             text = f"names the input {name!r}, which the request lacks; send one value for each row"
             problem = RequestProblem(field=SUBJECT_COLUMN_HEADER, text=text, code="NoSubjectColumn")

@@ -4,6 +4,7 @@ import json
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 
+import pyarrow.parquet as pq
 import pytest
 import sluice as api
 from sluice.services.features import catalog
@@ -16,6 +17,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE, Home
 from support.cli.command_line import sluice
+from support.data.people import ERASED, write_people
 from support.features.projects import PROJECT, build_deployment, write_package, write_project
 from support.ledger.rows import served
 
@@ -198,3 +200,45 @@ def test_views_are_exported_to_feast(shop):
     assert files == {name: f"feature_repo/data/{name}.parquet" for name in ("spending", "profile")}
     assert api.Client().export_features() == {name: shop / path for name, path in files.items()}
     assert all((shop / path).is_file() for path in files.values())
+
+
+def export_keys(folder, *words):
+    files = run(folder, "export", *words)
+    return sorted(set(pq.read_table(folder / files["spending"])["customer"].to_pylist()))
+
+
+@pytest.mark.integration
+def test_an_export_leaves_out_erased_and_forgotten_entities(shop, tmp_path):
+    run(shop, "fill", "--at", NOON)
+    run(shop, "forget", "customer_id=2")
+    assert export_keys(shop) == [1]
+    api.Client().erase(1, keys=["customer"])
+    (shop / ".sluice" / "features.db").unlink()
+    assert export_keys(shop) == [2]
+    assert export_keys(tmp_path, "--file", shop / "sluice.yaml") == [2]
+
+    (shop / ".sluice" / "ledger.db").write_text("no database" * 20)
+    assert "cannot read the list of erased subjects" in fail(shop, "export")
+
+
+def test_an_export_finds_subjects_that_were_erased_before_any_fill(shop):
+    Home(root=shop / ".sluice").create()
+    api.Client().erase([1, "ann"])
+    assert "no key is known to identify people" in sluice(shop, "features", "export").stderr
+    (shop / "sluice.yaml").write_text(PROJECT + "subject: customer\n")
+    assert export_keys(shop) == [2]
+
+    (shop / "sluice.yaml").write_text(PROJECT.replace("type: integer, pers", "type: string, pers"))
+    with (shop / "payments.csv").open("a") as file:
+        file.write("ann,2024-01-02T10:00:00,1\n")
+    assert export_keys(shop) == ["1", "2"]
+
+
+def test_an_export_does_not_count_the_events_of_erased_subjects_under_other_keys(tmp_path):
+    write_people(tmp_path)
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        ledger.erase_subjects([ERASED])
+    done = sluice(tmp_path, "features", "export", "--home", tmp_path)
+    assert "Left out 2 rows" in done.stderr
+    visits = pq.read_table(tmp_path / "feature_repo/data/visits.parquet")["visits"]
+    assert sum(visits.to_pylist()) == 118

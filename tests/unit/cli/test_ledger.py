@@ -255,3 +255,14 @@ def test_one_based_row_indexes_are_detected(ledger, tmp_path):
     assert ledger.last_arrival() == 6
     assert find_numbers(say(tmp_path, f"{lines}r0,0,1\n"))[0] == 11
     assert_message(say(tmp_path, "request_id,row,label\nr1,1,1\nr2,1,0\n"), "csv:2")
+
+
+def test_the_subject_column_of_a_file_makes_its_requests_erasable(ledger, tmp_path):
+    say(tmp_path, f"request_id,label,Subject\nr0,1, ann\nr1,1,7.0\nr2,1,\nr3,1,{'x' * 2000}\n")
+    (file := tmp_path / "events.csv").write_text(
+        "event_id,request_id,name,value,subject\ne,r4,order,1,ann\n"
+    )
+    assert CliRunner().invoke(app, ["event", str(file), "--home", str(tmp_path)]).exit_code == 0
+    counts = ledger.erase_subjects(["ann", "7"]).counts
+    assert counts == {"requests": 3, "predictions": 3, "labels": 2, "events": 1}
+    assert "1 ignored for erased" in say(tmp_path, "request_id,label,subject\nr5,1,ann\n")

@@ -311,12 +311,12 @@ def test_ledger_receives_the_subject_of_a_record_apart_from_its_user() -> None:
     assert found == [(digest_user("clerk"), digest_user("7")), (None, None)]
 
 
-def test_subject_from_the_model_server_applies_unless_the_record_names_one() -> None:
+def test_subject_from_the_model_server_is_added_to_that_of_the_record() -> None:
     records = [Record(None, "a", b""), Record(None, "b", b"", row_subject="named")]
     recorded = {"prediction": "01", "confidence": [None] * 2, "subject": ["default"] * 2}
     entries = list_entries(Results(records, Reply(revision=STABLE, recorded=recorded)), "", 0)
 
-    assert [one[-1] for one in entries] == ["default", "named"]
+    assert [one[-1] for one in entries] == ["default", "named default"]
 
 
 def test_slow_shadow_drops_batches_instead_of_delaying_results() -> None:

@@ -209,19 +209,30 @@ def prune(  # noqa: PLR0913, PLR0917 - the command's options
 
 
 @app.command()
-def export(
+@with_target
+def export(  # noqa: PLR0913 - the command's options
+    target: Target,
+    *,
     to: Annotated[
         Path, typer.Option("--to", help="a new or existing Feast repository", file_okay=False)
     ] = Path("feature_repo"),
     file: FileOption = None,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    store: StoreOption = "",
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Export the project's views to Feast, with their whole history."""
+    """Export the project's views to Feast, with their whole history.
+
+    Erased subjects and forgotten entities are left out. Add -n NAMESPACE to apply the erasures of
+    a cluster.
+    """
     from sluice.services.features.export import export_features
+    from sluice.services.features.inventory import Scope
 
     from sluice_cli.output import print_json, print_text
 
-    files = {name: str(path) for name, path in export_features(file, to).items()}
+    scope = Scope(target=target, project=file, workspace=workspace, store=store)
+    files = {name: str(path) for name, path in export_features(scope, to).items()}
     if output is Output.JSON:
         print_json(files)
     else:

@@ -42,7 +42,10 @@ CONTRADICTED = 2
 def label(  # noqa: PLR0913 - each is an option of the command
     target: Target,
     file: Annotated[
-        str, typer.Argument(help="table with request_id, label and optionally row (zero-based)")
+        str,
+        typer.Argument(
+            help="table with request_id, label and optionally row (zero-based) and subject"
+        ),
     ],
     *,
     correct: Annotated[
@@ -77,7 +80,9 @@ def event(
     target: Target,
     file: Annotated[
         str,
-        typer.Argument(help="table with event_id, request_id, name, value and optionally row"),
+        typer.Argument(
+            help="table with event_id, request_id, name, value and optionally row and subject"
+        ),
     ],
     *,
     encoding: EncodingOption = None,

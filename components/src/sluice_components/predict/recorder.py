@@ -12,7 +12,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 import pyarrow as pa
-from sluice_ledger.batch import digest_user
+from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
     MAX_WAITING_REVIEWS,
@@ -54,7 +54,8 @@ class RowTagger:
     batch_id: str
     revision: str
     segments: tuple[SegmentColumn, ...]
-    subject: SubjectColumn | None = None
+    subjects: tuple[SubjectColumn, ...] = ()
+    """The column that the job names and that of the project, as far as they exist."""
 
     def name_request(self, number: int) -> str:
         """Return the request ID of a row. Rows are numbered from 1."""
@@ -70,17 +71,18 @@ class RowTagger:
             return ids, None
         inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
         table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
-        if self.subject:
-            table = table.append_column(_SUBJECT, _digest_subjects(self.subject, piece, answers))
+        if digests := [_digest_subjects(one, piece, answers) for one in self.subjects]:
+            joined = list(map(join_subjects, digests[0], digests[-1]))
+            table = table.append_column(_SUBJECT, pa.array(joined, pa.string()))
         return ids, append_segments(table, self.segments, self.revision, answers.inputs, piece)
 
 
-def _digest_subjects(subject: SubjectColumn, piece: pa.Table, answers: Answers) -> pa.Array:
+def _digest_subjects(subject: SubjectColumn, piece: pa.Table, answers: Answers) -> list[str | None]:
     if subject.name not in piece.schema.names:
-        return pa.nulls(len(answers.inputs), pa.string())
+        return [None] * len(answers.inputs)
     cells = to_text(piece[subject.name]).take(answers.inputs.index.to_numpy()).to_pylist()
     texts = (spell_subject(one or "", is_integer=subject.is_integer) for one in cells)
-    return pa.array([digest_user(one) if one else None for one in texts], pa.string())
+    return [digest_user(one) if one else None for one in texts]
 
 
 class BatchRecorder:
@@ -94,10 +96,11 @@ class BatchRecorder:
         self._revision = name_batch_revision(choice.revision)
         self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
         segments = tuple(read_segments(model.package))
-        subject = find_subject_column(model.package)
-        if job.subject and not (subject and subject.name == job.subject):
-            subject = SubjectColumn(job.subject)
-        self.tagger = RowTagger(self._id, choice.revision, segments, subject)
+        default = find_subject_column(model.package)
+        subjects: tuple[SubjectColumn, ...] = (default,) if default else ()
+        if job.subject and not (default and default.name == job.subject):
+            subjects = (SubjectColumn(job.subject), *subjects)
+        self.tagger = RowTagger(self._id, choice.revision, segments, subjects)
 
     def add(self, records: pa.Table) -> None:
         """Spool the rows that the tagger has built for a chunk."""

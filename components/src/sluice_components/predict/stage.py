@@ -122,9 +122,9 @@ class _Batch:
             output = OutputTable(job, rows, self.model.outputs, has_ids=self.recorder is not None)
             self.warnings += [*rows.warnings, *reader.warnings, *output.warnings]
             tagger = self.recorder.tagger if self.recorder else None
-            if tagger and tagger.subject and tagger.subject.name not in rows.schema.names:
+            if tagger and tagger.subjects and tagger.subjects[0].name not in rows.schema.names:
                 self.warnings.append(
-                    f"{rows.title}: there is no column {tagger.subject.name!r}, the model's"
+                    f"{rows.title}: there is no column {tagger.subjects[0].name!r}, the model's"
                     " subject, so `sluice erase` cannot find these predictions; add the column, or"
                     " pass --subject-column"
                 )

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
-from sluice_ledger.batch import Contradiction
+from sluice_ledger.batch import Contradiction, digest_user
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import parse_number, texts_match
 from sluice_ledger.records import KpiEvent, Label
@@ -17,12 +17,14 @@ from sluice_ledger.validation import MAX_ROW, validate_records
 from sluice.services.notices import warn
 from sluice.services.table_file import Columns, TableRow, read_rows
 
+_OPTIONAL = ("row", "subject")
 _MAX_REPEATS = 2
 """A file that corrects one of its own labels lists that request twice."""
 _SURE_ROWS = 10
 """Rows 1 to this number in a request, with no row 0 in any, are taken as proof of one-based
 rows."""
 _WHOLE_NUMBER = re.compile(r"([0-9]{1,20})(?:\.0*)?")
+_ZERO_DECIMALS = re.compile(r"(-?[0-9]+)\.0+")
 _ROUNDED = re.compile(r"[0-9](?:[.,][0-9]+)?[Ee]\+[0-9]{1,3}")
 """Matches the scientific notation in which spreadsheets display and save long numbers."""
 _LONG_NUMBER = re.compile(r"[1-9][0-9]{15,}")
@@ -74,7 +76,8 @@ def read_events(file: str | Path, encoding: str | None) -> list[LocatedRecord[Kp
     Raises:
         LedgerError: A line is invalid.
     """
-    columns = Columns(required=("event_id", "request_id", "name", "value"), number="value")
+    required = ("event_id", "request_id", "name", "value")
+    columns = Columns(required=required, optional=_OPTIONAL, number="value")
     lines = read_rows(file, columns, encoding)
     for column in ("event_id", "request_id"):
         _check_long_ids(lines, column)
@@ -86,7 +89,7 @@ def read_events(file: str | Path, encoding: str | None) -> list[LocatedRecord[Kp
 def _read_label_lines(file: str | Path, encoding: str | None) -> list[TableRow]:
     """Read the labelled rows. Batch output may also have rows without an ID or a label."""
     columns = ("request_id", "label")
-    lines = read_rows(file, Columns(required=columns, optional=(*columns, "row")), encoding)
+    lines = read_rows(file, Columns(required=columns, optional=(*columns, *_OPTIONAL)), encoding)
     with_id = [line for line in lines if line.cells["request_id"]]
     labelled = [line for line in with_id if line.cells["label"]]
     if not (labelled and all(map(_is_of_batch, with_id))):
@@ -112,6 +115,7 @@ def _parse_label(line: TableRow, *, correct: bool) -> Label:
         label=line.cells["label"],
         at=time.time(),
         correction=correct,
+        subject=_parse_subject(line),
     )
 
 
@@ -129,7 +133,15 @@ def _parse_event(line: TableRow) -> KpiEvent:
         name=line.cells["name"],
         value=float(value),
         at=time.time(),
+        subject=_parse_subject(line),
     )
+
+
+def _parse_subject(line: TableRow) -> str | None:
+    """Return the subject's digest. pandas writes `7.0` for 7 in a column with missing values."""
+    text = _parse_id(line, "subject")
+    whole = _ZERO_DECIMALS.fullmatch(text)
+    return digest_user(whole[1] if whole else text) if text else None
 
 
 def _parse_id(line: TableRow, column: str) -> str:

@@ -6,6 +6,7 @@ from itertools import repeat
 from typing import Any, NamedTuple
 
 import orjson
+from sluice_ledger.batch import join_subjects
 from sluice_ledger.records import Prediction
 
 from sluice_streams.scoring.batch import Results
@@ -53,7 +54,7 @@ def list_entries(results: Results, owner: str, at: float) -> Iterator[tuple[Any,
     columns = zip(*reply.segments.values(), strict=True)
     segments = (dict(zip(reply.segments, row, strict=True)) for row in columns)
     defaults = reply.recorded.get("subject") or repeat(None)
-    subjects = [one.row_subject or other for one, other in zip(records, defaults, strict=False)]
+    subjects = list(map(join_subjects, (one.row_subject for one in records), defaults))
     return zip(
         repeat(owner),
         [one.request_id for one in records],

@@ -92,6 +92,15 @@ def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path):
     assert "`sluice erase` cannot find these predictions" in warning
 
 
+def test_a_named_subject_column_is_used_together_with_that_of_the_project(tmp_path):
+    url, column = sqlite_url(tmp_path / "ledger.db"), HEADER.partition(",")[0]
+    seal_project(tmp_path, subject=column, schema=[{"name": column, "type": "integer"}])
+    answer(tmp_path, TWO_LOANS, ledger=url, model=STABLE, subject="region", keep=("age",))
+    with closing(open_ledger(url)) as ledger:
+        for subject in ("7", "north"):
+            assert ledger.erase_subjects([subject], dry_run=True).counts["predictions"] == 1
+
+
 def test_the_duration_of_a_batch_follows_the_row_rate_of_the_training_data(tmp_path):
     (tmp_path / "in.csv").write_text(TWO_LOANS)
     write_atomically(tmp_path / "model" / VARIATION, b'{"seconds": 6000}')  # for 200 rows

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from sluice_ledger.batch import split_subject
 from sluice_ledger.erasure import MAX_SUBJECTS, ErasureList, ErasureReport
 from sluice_ledger.interface import Ledger
 from sluice_ledger.shipper import Shipper
@@ -115,7 +116,7 @@ def _erase_lines(file: Path, erasure: Erasure) -> int:
 def _names_subject(line: bytes, erasures: ErasureList) -> bool:
     """Search the text of a line, because it may not be valid JSON."""
     quoted = (one for names in _SUBJECTS.findall(line) for one in _TEXT.findall(names))
-    return any(_decode(one) in erasures for one in quoted)
+    return any(subject in erasures for one in quoted for subject in split_subject(_decode(one)))
 
 
 def _decode(quoted: bytes) -> str:

@@ -2,19 +2,18 @@
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from sluice_features.online import OnlineStore, StoreError
-from sluice_kube.errors import ClusterError
 from sluice_ledger.erasure import ErasureList
 from sluice_package.subjects import spell_subject
 
 from sluice.services.erasure.ledger import open_erasure_ledger
 from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
 from sluice.services.error_messages import KNOWN_ERRORS
-from sluice.services.features.store_access import open_target_store
+from sluice.services.features.store_access import open_optional_store
 
 _Entities = Mapping[str, Collection[str]]
 """The values of each key."""
@@ -26,19 +25,6 @@ _NOT_REWRITTEN: Final = (
 )
 
 
-@contextmanager
-def open_online_store(erasure: Erasure) -> Iterator[OnlineStore | None]:
-    """Open the online store, or yield None if the cluster has none."""
-    with ExitStack() as resources:
-        try:
-            store = resources.enter_context(open_target_store(erasure.target, erasure.store))
-        except ClusterError as error:
-            if error.code != "ComponentNotInstalled":
-                raise
-            store = None
-        yield store
-
-
 def erase_online_store(erasure: Erasure) -> Removal | None:
     """Delete the subjects' features, and exclude them from later fills."""
     if erasure.skip_features:
@@ -46,7 +32,7 @@ def erase_online_store(erasure: Erasure) -> Removal | None:
     known = _recall_keys(erasure)
     with suppress(*KNOWN_ERRORS):  # the ledger's part of the receipt has the error
         _remember_keys(erasure, known)  # first, because this store may be unavailable
-    with open_online_store(erasure) as store:
+    with open_optional_store(erasure.target, erasure.store) as store:
         if store is None or not (names := store.list_key_names()):
             _remember_keys(erasure, set(erasure.keys))
             return None

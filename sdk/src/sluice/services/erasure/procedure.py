@@ -18,7 +18,6 @@ from sluice.errors import InvalidInputError
 from sluice.services.audit_events import record_event
 from sluice.services.erasure.ledger import open_erasure_ledger, split_subjects
 from sluice.services.erasure.list_copy import find_copy
-from sluice.services.erasure.online_store import open_online_store
 from sluice.services.erasure.receipt import (
     Erasure,
     ErasureReceipt,
@@ -28,6 +27,7 @@ from sluice.services.erasure.receipt import (
 )
 from sluice.services.erasure.redaction import describe_error
 from sluice.services.erasure.stores import Eraser, list_erasers, list_unreached
+from sluice.services.features.store_access import open_optional_store
 from sluice.services.notices import inform, warn
 from sluice.services.target import Target
 from sluice.services.text import format_count
@@ -140,7 +140,7 @@ def allow(erasure: Erasure) -> int:
 def _allow_features(erasure: Erasure, names: frozenset[str]) -> None:
     if erasure.skip_features or not names:
         return
-    with open_online_store(erasure) as store:
+    with open_optional_store(erasure.target, erasure.store) as store:
         if store is not None:
             for name, subject in product(names, erasure.subjects):
                 store.allow(name, subject)

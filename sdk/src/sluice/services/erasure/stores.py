@@ -65,6 +65,7 @@ def list_unreached(erasure: Erasure) -> Iterator[str]:
     if not erasure.subjects:
         yield "step outputs that were restored too, until you erase their subjects by name"
     yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
+    yield "earlier exports of feature views, review rows and labelled predictions"
     yield "predictions whose request had no user, no subject and no value in a subject column"
 
 

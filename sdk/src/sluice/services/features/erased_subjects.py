@@ -1,6 +1,7 @@
-"""Reads the erasure list of an installation for the commands that fill its online store."""
+"""Reads the erasure list of an installation for the commands that fill or export views."""
 
 import os
+from functools import partial
 
 from sluice_components.erasures import LEDGER_URL, load_erasures
 from sluice_components.errors import StoreUnavailableError
@@ -17,19 +18,20 @@ from sluice.services.target import Target
 _NO_LEDGER = frozenset({"ComponentNotInstalled", "NotInstalled"})
 
 
-def read_target_erasures(target: Target, store: OnlineStore) -> ErasureList:
+def read_target_erasures(target: Target, store: OnlineStore | None) -> ErasureList:
     """Return the list, which is empty if the installation has no ledger.
 
     Raises:
         ComponentError: The list cannot be read.
     """
+    read_default = partial(read_default_erasures, store) if store else load_erasures
     if not target.is_cluster:
         own = load_erasures(url=sqlite_url(target.home / "ledger.db"))
-        return own | read_default_erasures(store)
+        return own | read_default()
     if url := os.environ.get(LEDGER_URL):
         return load_erasures(url=url)
     if "KUBERNETES_SERVICE_HOST" in os.environ:  # a Pod has no permission to look for the ledger
-        return read_default_erasures(store)
+        return read_default()
     try:
         with open_named_ledger(target, None, "training") as ledger:
             return ledger.read_erasures()

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from sluice_features.online import STORE_VARIABLE, OnlineStore, find_store_url, open_store
+from sluice_kube.errors import ClusterError
 
 from sluice.services.notices import warn_about_variable
 from sluice.services.target import Target
@@ -31,6 +32,19 @@ def open_target_store(target: Target, url: str = "") -> Iterator[OnlineStore]:
                 warn_about_variable(STORE_VARIABLE, "online store")
         url = url or find_store_url(os.environ, target.home)
         yield resources.enter_context(open_store(url, timeout=TIMEOUT_SECONDS))
+
+
+@contextmanager
+def open_optional_store(target: Target, url: str = "") -> Iterator[OnlineStore | None]:
+    """Like `open_target_store`, but yield None if the cluster has no store."""
+    with ExitStack() as resources:
+        try:
+            store = resources.enter_context(open_target_store(target, url))
+        except ClusterError as error:
+            if error.code != "ComponentNotInstalled":
+                raise
+            store = None
+        yield store
 
 
 def complete_views(target: Target, url: str, incomplete: str) -> list[str]:
