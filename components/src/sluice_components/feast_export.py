@@ -15,11 +15,11 @@ from sluice_features.sql.changes import build_change_times, build_changes
 from sluice_features.sql.duckdb_session import DuckDbSession
 
 from sluice_components.errors import ExportError
+from sluice_components.feast_screen import ExportScreen
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
 from sluice_components.ingest.views.history import open_session
 from sluice_components.materialize.views import OnlineView
-from sluice_components.privacy.exported_rows import ExportScreen
 
 TIME: Final = "event_timestamp"
 DEFINITIONS: Final = "sluice_views.py"

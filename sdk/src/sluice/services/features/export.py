@@ -4,8 +4,8 @@ from pathlib import Path
 
 from sluice_components.erasures import load_erasures
 from sluice_components.feast_export import export_views
+from sluice_components.feast_screen import ExportScreen
 from sluice_components.materialize.views import list_project_views
-from sluice_components.privacy.exported_rows import ExportScreen
 from sluice_components.privacy.ledgers import list_ledgers
 from sluice_components.project.load import load_project
 
