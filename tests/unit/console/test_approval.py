@@ -210,7 +210,9 @@ def test_without_a_policy_the_models_are_compared_and_a_manual_step_is_linked(
     response = console.get(PAGE)
     assert "waits for a manual approval" in Html(response)["conclusion"]
     assert "decide" not in Html(response)
-    assert f"/actions/promote?revision={site.laptop.status.candidate.name}" in response.text
+    (address,) = re.findall(r'href="([^"]+/actions/promote[^"]+)"', response.text)
+    assert site.laptop.status.candidate.name in address
+    assert "confirm" in console.read(html.unescape(address)).forms
 
 
 def test_a_deployment_that_no_controller_has_seen_offers_no_decision(site, console):
