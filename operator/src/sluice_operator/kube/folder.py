@@ -437,7 +437,7 @@ class FolderApiServer:
 
     def _remove_dependents(self, kind: Kind, key: Key, among: Iterable[Kind]) -> None:
         """Delete the objects of the kinds `among` whose owner has this kind and name."""
-        for other in among:
+        for other in (one for one in among if one != MODEL_DEPLOYMENT):  # which has no owner
             for dependent in tuple(self.keys(other, key[0])) if other.namespaced else ():
                 try:
                     record = self._read(other, dependent)
