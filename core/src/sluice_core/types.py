@@ -454,6 +454,8 @@ class Action:
     revision: str
     by: str = ""
     reason: str = ""
+    step: Annotated[int | None, Field(exclude_if=operator.not_)] = None
+    """The step that the user saw, from 1. None matches any step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

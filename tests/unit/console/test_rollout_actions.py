@@ -10,7 +10,7 @@ from sluice.services.target import Target
 from sluice_cli.main import app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_kube.resources import ROLLOUT_RUN
+from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN
 from support.console.client import Html, open_console
 from support.console.rollouts import ADDRESS, ERRORS, find_links, reconcile_in_background, start
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, revision_name
@@ -152,3 +152,19 @@ def test_abort_works_with_a_damaged_record(laptop, console, field):
     assert "Wait 1h Running" in page["steps"]
     console.submit(confirm(console, "abort"), "confirm")
     assert laptop.run(2).home.rollouts.find(NAME)["status"]["rejected"] == [revision_name("2")]
+
+
+def test_a_skip_does_not_end_the_next_step_if_its_own_ends_first(laptop, console):
+    start(laptop, "2", HEALTHY, [STEPS[0], {"pause": {"duration": "5s"}}, *STEPS[2:]], GATES).run(1)
+    console.submit(confirm(console, "skip"), "confirm", reason="Looks fine")
+    (action,) = laptop.home.rollouts.actions(NAME)
+    assert action["spec"]["step"] == 2
+    laptop.home.objects.delete(ROLLOUT_ACTION, "default", action["metadata"]["name"])
+    assert laptop.run(6).status.step == 2
+
+    laptop.home.objects.create(ROLLOUT_ACTION, action)
+    assert laptop.run(2).status.step == 2
+    (late,) = laptop.home.rollouts.actions(NAME)
+    assert late["status"]["state"] == "Ignored"
+    assert "for step 2, but the rollout is at step 3" in late["status"]["message"]
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))

@@ -33,6 +33,8 @@ class ActionSpec(ApiModel):
     """The user's name, as authenticated by the API server."""
     reason: Annotated[str, Field(max_length=1024)] = ""
     """Reason for the action."""
+    step: Annotated[int, Field(ge=1, le=1000)] | None = None
+    """The step that the user saw, from 1. Promote, Resume and SkipStep are ignored at any other."""
 
 
 class ActionStatus(StatusModel):

@@ -110,6 +110,12 @@ spec:
                 type: string
                 default: ''
                 maxLength: 1024
+              step:
+                description: The step that the user saw, from 1. Promote, Resume and SkipStep are ignored
+                  at any other.
+                type: integer
+                maximum: 1000
+                minimum: 1
             x-kubernetes-validations:
             - rule: self == oldSelf
               message: the spec of a RolloutAction is immutable; create a new RolloutAction instead

@@ -73,4 +73,5 @@ def parse_action(body: Object) -> Action:
         revision=spec["revision"],
         by=spec.get("by", ""),
         reason=spec.get("reason", ""),
+        step=spec.get("step"),
     )

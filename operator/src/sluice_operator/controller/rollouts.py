@@ -105,7 +105,15 @@ class Rollouts:
         return named
 
     def ask(  # noqa: PLR0913 - the fields of the action
-        self, name: str, verb: ActionVerb, revision: str, reason: str, by: str, *, key: str = ""
+        self,
+        name: str,
+        verb: ActionVerb,
+        revision: str,
+        reason: str,
+        by: str,
+        *,
+        key: str = "",
+        step: int | None = None,
     ) -> Action:
         """Create a RolloutAction. It is executed only if the revision is still present.
 
@@ -118,6 +126,7 @@ class Rollouts:
             "verb": verb.value,
             "by": by,
             "reason": reason,
+            **({"step": step} if step else {}),
         }
         metadata = {"name": key or f"{name}-{uuid4().hex[:10]}", "namespace": self.namespace}
         document = {"apiVersion": ROLLOUT_ACTION.api_version, "kind": ROLLOUT_ACTION.kind}

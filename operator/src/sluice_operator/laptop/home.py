@@ -255,10 +255,19 @@ class Home:
         """
         return self.rollouts.status(name)
 
-    def ask(self, name: str, verb: ActionVerb, revision: str, reason: str, key: str = "") -> Action:
+    def ask(  # noqa: PLR0913 - the fields of the action
+        self,
+        name: str,
+        verb: ActionVerb,
+        revision: str,
+        reason: str,
+        key: str = "",
+        *,
+        step: int | None = None,
+    ) -> Action:
         """Submit an action, which the controller executes in its next pass."""
         self.create()
-        asked = self.rollouts.ask(name, verb, revision, reason, find_user(), key=key)
+        asked = self.rollouts.ask(name, verb, revision, reason, find_user(), key=key, step=step)
         answered = [body for body in self.rollouts.actions(name) if body.get("status")]
         for old in answered[:-MAX_FINISHED_ACTIONS]:
             self.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(old))

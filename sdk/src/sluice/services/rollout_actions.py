@@ -84,6 +84,7 @@ def submit_action(  # noqa: PLR0913, PLR0917 - the fields of the action
     reason: str,
     *,
     key: str = "",
+    step: int | None = None,
 ) -> ActionResult:
     """Create a RolloutAction and return its result.
 
@@ -93,9 +94,9 @@ def submit_action(  # noqa: PLR0913, PLR0917 - the fields of the action
     try:
         if target.is_cluster:
             by = cast("KubernetesClient", rollouts.cluster).whoami()
-            asked = rollouts.ask(name, verb, revision, reason, by, key=key)
+            asked = rollouts.ask(name, verb, revision, reason, by, key=key, step=step)
         else:
-            asked = open_home(target.home).ask(name, verb, revision, reason, key)
+            asked = open_home(target.home).ask(name, verb, revision, reason, key, step=step)
     except AlreadyExistsError:
         first = rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, key)
         if first is None:

@@ -28,6 +28,8 @@ _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
 """After these pauses, Resume restarts the step's timer."""
 _NO_STEPS = frozenset({Phase.PREPARING, Phase.PROMOTING})
 """Rollout phases that have no current step."""
+ENDS_STEP = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.RESUME})
+"""Actions that can end a step. Applied twice or too late, they would end the next one."""
 _SUSPENDED = Message("Suspended", "The rollout is suspended by spec.suspend")
 
 
@@ -46,9 +48,21 @@ def apply_user_action(spec: Spec, status: Status, seen: Observation) -> RuleResu
     ignored = RuleResult(
         status=status, events=(build_ignored_event(action, seen, _format_mismatch(status)),)
     )
-    result = _HANDLERS[action.verb](spec, status, action, seen) or ignored
+    handle = _ignore_other_step if _is_for_other_step(status, action) else _HANDLERS[action.verb]
+    result = handle(spec, status, action, seen) or ignored
     skipped = tuple(build_ignored_event(one, seen, format_superseded(action)) for one in late)
     return replace(result, events=(*skipped, *result.events))
+
+
+def _is_for_other_step(status: Status, action: Action) -> bool:
+    is_bound = action.verb in ENDS_STEP and action.step is not None
+    return is_bound and _targets_candidate(status, action) and action.step != status.step + 1
+
+
+def _ignore_other_step(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult:
+    text = f"was requested for step {action.step}, but the rollout is at step {status.step + 1}"
+    why = Message("ActionForOtherStep", text, requested=action.step, step=status.step + 1)
+    return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
 
 
 def _is_rollback(status: Status, action: Action) -> bool:

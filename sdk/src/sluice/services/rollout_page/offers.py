@@ -18,7 +18,7 @@ from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.model_names import name_model, name_models
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts, choose_revision
-from sluice_operator.rollout.rules.actions import apply_user_action, find_previous_stable
+from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable
 from sluice_operator.rollout.status import PauseReason, Status
 
 from sluice.services.access import Right
@@ -59,8 +59,6 @@ COMMANDS: Final = {
     "undo": Command(ActionVerb.UNDO, "Undo promotion", ("undo",)),
 }
 """The actions, by their names in addresses."""
-_ENDS_STEP: Final = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.RESUME})
-"""Actions that can end a step. Applied twice, they would end the next one too."""
 _BYPASSES: Final = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL})
 
 
@@ -164,7 +162,7 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
         binding=Binding(
             revision=revision,
             attempt=status.attempt,
-            step=status.step + 1 if verb in _ENDS_STEP else None,
+            step=status.step + 1 if verb in ENDS_STEP else None,
         ),
         model=model,
         effect=_describe_effect(verb, spec, status, model),
@@ -177,7 +175,7 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
 def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model: str) -> str:
     stable = _name(status.stable)
     is_step_pause = status.pause is not None and status.pause.reason is PauseReason.STEP
-    if verb in _ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):
+    if verb in ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):
         return _describe_next_step(spec, status, model)
     restored = _name(status.previous or find_previous_stable(status))
     return {
@@ -260,7 +258,8 @@ def submit_offer(  # noqa: PLR0913 - two are keyword-only
         offer = _match_offer(target, body, key, seen)
         _check_reason(offer, reason)
         _check_no_step_pending(rollouts, body, verb, action)
-    return submit_action(target, rollouts, name, verb, seen.revision, reason, key=action)
+    step = seen.step if verb in ENDS_STEP else None
+    return submit_action(target, rollouts, name, verb, seen.revision, reason, key=action, step=step)
 
 
 def _check_reason(offer: Offer, reason: str) -> None:
@@ -273,9 +272,9 @@ def _check_reason(offer: Offer, reason: str) -> None:
 
 
 def _check_no_step_pending(rollouts: Rollouts, body: Object, verb: ActionVerb, own: str) -> None:
-    for other in rollouts.actions(name_of(body)) if verb in _ENDS_STEP else ():
+    for other in rollouts.actions(name_of(body)) if verb in ENDS_STEP else ():
         spec = other["spec"]
-        if spec["verb"] in _ENDS_STEP and not other.get("status") and name_of(other) != own:
+        if spec["verb"] in ENDS_STEP and not other.get("status") and name_of(other) != own:
             raise StaleActionError(
                 f"{spec['verb']} by {spec['by']} is still pending, so nothing was changed."
             )
