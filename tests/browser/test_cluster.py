@@ -293,6 +293,15 @@ def test_a_session_is_renewed_during_a_refresh_and_ends_without_a_refresh_token(
         assert client.get("/", headers=refresh).status_code == 401
 
 
+def test_a_form_that_is_sent_after_the_session_ended_reports_that_nothing_changed(site, browser):
+    with site.open_page(browser, RELEASER, "/deployments/shop/churn") as page:
+        page.locator("#action-abort").click()
+        page.get_by_label("Reason").fill("Customers report wrong prices")
+        page.context.clear_cookies()
+        page.get_by_role("button", name="Abort").click()
+        expect(page.locator("body")).to_contain_text("nothing was changed")
+
+
 def test_an_expired_token_gets_a_page_that_says_what_to_do(site):
     expired = site.front.sign(email=VIEWER, exp=int(time.time()) - 600)
     headers = {"host": HOST, "x-sluice-id-token": expired}

@@ -33,6 +33,8 @@
       # API clients and page scripts cannot complete a login form.
       deny_redirect_matcher:
         - {name: accept, string_match: {contains: text/html}, invert_match: true, treat_missing_header_as_empty: true}
+        # A redirect would drop the form, and the user would not learn that it had no effect.
+        - {name: ":method", string_match: {exact: POST}}
 - name: jwt
   typed_config:
     "@type": type.googleapis.com/envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication
@@ -172,6 +174,7 @@ or_ids:
   (list $denied (printf "Access denied. %s %s" $causes $switch))
   (list "response.code_details.contains('Jwt_is_missing')" "The OIDC provider sent no ID token. Open /oauth2/signout and log in again. If this recurs, set front.login.refresh to false.")
   (list "response.code_details.contains('Jwt_is_expired')" "The token has expired. In a browser, open /oauth2/signout and log in again.")
+  (list "response.code_details.contains('not allowed') && 'accept' in request.headers && request.headers['accept'].contains('text/html')" "Your session has expired, so nothing was changed. Go back, reload the page to log in, and submit the form again.")
   (list "response.code_details.contains('not allowed')" "Not logged in. Open this address in a browser, or send the header Authorization: Bearer TOKEN.")
 -}}
 mappers:
