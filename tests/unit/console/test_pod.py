@@ -2,18 +2,23 @@ import os
 import signal
 import subprocess
 import sys
+from functools import partial
 
 import httpx
 import pytest
 from sluice.errors import InvalidInputError
 from sluice.services.access import Access
+from sluice.services.attestations import open_stored
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.pod_sessions import PodSessions
+from sluice.services.features.inventory import ModelReader, Scope
 from sluice.services.ledger_access import open_named_ledger
 from sluice.services.namespace_finder import MAX_RECHECKS, RECHECK_SECONDS, NamespaceFinder
 from sluice.services.registry_access import open_registry
 from sluice.services.target import Backends
+from sluice_components.predict.job import ModelChoice
 from sluice_console.settings import read_settings
+from sluice_core.errors import ModelNotFoundError
 from sluice_kube.errors import ClusterError, LoginError, NotFoundError, UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit import AuditQuery
@@ -91,6 +96,17 @@ def test_a_namespace_with_its_own_backends_does_not_get_those_of_the_console(acc
             pass
     with connect(target) as installation, pytest.raises(ClusterError, match="online store"):
         installation.open_feature_store()
+
+
+@pytest.mark.parametrize("uri", ["s3://bank/churn", "http://127.0.0.1:1/churn", "file://{folder}"])
+def test_a_location_in_a_spec_is_not_read_with_the_consoles_credentials(access, tmp_path, uri):
+    target, uri = access.select("shop"), uri.format(folder=tmp_path)
+    refusal = partial(pytest.raises, ModelNotFoundError, match="not in the model registry")
+    with open_registry(target, tmp_path, None) as registry:
+        with refusal(), open_stored(uri, registry):  # for the dossier
+            pass
+        with refusal():  # for the feature views
+            ModelReader(Scope(target=target), registry).read(ModelChoice(uri=uri))
 
 
 def test_a_missing_ledger_token_names_the_helm_value(access):

@@ -50,6 +50,7 @@ class StoredPackage:
 @contextmanager
 def open_stored(model: str, registry: Registry, digest: str = "") -> Iterator[StoredPackage]:
     """Open a registered version, a folder or a URL. A download is deleted on exit."""
+    registry.check_source(model)
     source = model
     if model.startswith(REGISTRY_PREFIX):
         found = registry.find_version(model)

@@ -60,6 +60,19 @@ class Registry:
         train, runs = (format_hint(self.target, word) for word in ("train", "runs"))
         return f"run {train}, or list the versions with {runs}"
 
+    def check_source(self, uri: str) -> None:
+        """Refuse a location that the author of a spec chose, if the credentials are a server's.
+
+        Raises:
+            ModelNotFoundError: This is the console's Pod, and the URI is not in the registry.
+        """
+        if self.target.backends and not _MODEL.fullmatch(uri):
+            raise ModelNotFoundError(
+                f"{hide_passwords(uri)} is not in the model registry, so this console does not read"
+                " its package; run `sluice console` on your machine to use your own credentials",
+                code="InvalidModelUri",
+            )
+
     def find_version(self, uri: str) -> RegisteredVersion:
         """Return the version that `models:/NAME/NUMBER` or `models:/NAME@ALIAS` refers to.
 

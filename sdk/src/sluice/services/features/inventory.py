@@ -170,6 +170,7 @@ class ModelReader:
     def read(self, choice: ModelChoice) -> list[OnlineView]:
         """Return the views of a model."""
         uri = choice.uri  # an alias may have moved since the last call
+        self._registry.check_source(uri)
         source = self._registry.find_version(uri).source if uri.startswith(REGISTRY_PREFIX) else uri
         if (key := (source, choice.digest)) not in self._read:
             self._read[key] = self._open(choice) if self._has_views(source) else []
