@@ -68,7 +68,9 @@ def build_app(settings: Settings) -> ASGIApp:
         feature_stores={settings.namespace: settings.feature_store},
     )
     sessions = PodSessions(settings.account, settings.namespace, settings.namespaces, backends)
-    links = Links(mlflow=settings.mlflow_link, kubeflow=settings.kubeflow_link)
+    links = Links(
+        mlflow=settings.mlflow_link, kubeflow=settings.kubeflow_link, namespaces=backends.namespaces
+    )
     if impersonation := settings.impersonation:
         return create_app(ImpersonatingLogin(settings, sessions, impersonation), links)
     return create_app(FrontLogin(settings, sessions), links)

@@ -14,6 +14,12 @@ class Links:
 
     mlflow: str = ""
     kubeflow: str = ""
+    namespaces: frozenset[str] = frozenset()
+    """The namespaces that use these servers. If empty, all do."""
+
+    def select(self, namespace: str) -> "Links":
+        """Return no links for a namespace with its own servers, where names mean other models."""
+        return self if not self.namespaces or namespace in {"", *self.namespaces} else Links()
 
     def to_model_version(self, uri: str) -> str:
         """Return the page of `models:/NAME/NUMBER`, or "" for any other URI."""
@@ -25,10 +31,6 @@ class Links:
     def to_mlflow_run(self, run_id: str) -> str:
         """Return the page of an MLflow run."""
         return _join(self.mlflow, "runs", run_id)
-
-    def to_kubeflow_run(self, run_id: str) -> str:
-        """Return the page of a Kubeflow Pipelines run."""
-        return _join(self.kubeflow, "runs", "details", run_id)
 
 
 def _join(base: str, *parts: str) -> str:

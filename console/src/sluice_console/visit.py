@@ -37,7 +37,7 @@ class Visit:
     def links(self) -> Links:
         """The links to MLflow and Kubeflow Pipelines."""
         links: Links = self.request.app.state.links
-        return links
+        return links.select(self.request.path_params.get("namespace", ""))
 
     def require(self, right: Right, namespace: str, name: str = "") -> Target:
         """Return the installation of a namespace, with the user's credentials.
