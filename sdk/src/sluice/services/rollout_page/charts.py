@@ -36,7 +36,9 @@ def find_unit(gate: Gate) -> Unit:
     noun, margin, tolerance = METRICS[gate.metric].noun.capitalize(), gate.margin, gate.tolerance
     if gate.metric is Metric.REJECTION_RATE:
         title = "Rejected requests, candidate minus stable"
-        return Unit(title=title, format=_format_change, no_change=0, margins=(margin,))
+        return Unit(
+            title=title, format=_format_change, no_change=0, margins=(margin,), tolerance=tolerance
+        )
     if gate.metric in RATIO_BY_CONSTANT or gate.comparison is Comparison.RELATIVE:
         return _find_ratio_unit(gate)
     is_error = gate.metric is Metric.MEAN_ABSOLUTE_ERROR
@@ -66,6 +68,9 @@ def _find_ratio_unit(gate: Gate) -> Unit:
     margins: tuple[float, ...] = (gate.margin,)
     if gate.metric is Metric.BUSINESS_KPI:
         margins = (1 / gate.margin,)
+        if gate.kpi and (gate.kpi.lowest or 0) < 0:  # the judge's estimate is then shifted
+            titles[gate.metric] = "Business metric above its lowest value, relative to stable"
+            margins = ()  # the margin applies to the ratio of the unshifted means
     elif gate.metric in _TWO_SIDED:
         margins = (gate.margin, 1 / gate.margin)
     return Unit(

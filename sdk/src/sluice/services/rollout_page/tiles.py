@@ -10,6 +10,7 @@ from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.judge.segment_findings import format_limit
 from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
 from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState
 from sluice_ui.charts import Chart, Rule
 from sluice_ui.formats import format_number, format_percent
@@ -157,8 +158,11 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
 
 def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
     if verdict == "Harm":
-        is_saved = state.evidence.verdict == verdict
-        harm = describe_proven_harm(gate, state) if is_saved else describe_harm(gate)
+        harm = describe_harm(gate)
+        if state.evidence.verdict == verdict:
+            harm = describe_proven_harm(gate, state)
+        elif supports_segments(gate) and gate.by != ():  # only saved evidence has the segments
+            harm += ", overall or in a segment"
         return f"The candidate {harm.replace(ANY_AMOUNT, '')}."
     if verdict == "Safe":
         return f"The candidate {describe_safety(gate)}."
