@@ -75,6 +75,11 @@ def format_percent(fraction: float | None, digits: int = 3) -> str:
     return text if text == MISSING else f"{text}%"
 
 
+def capitalize(text: str) -> str:
+    """Return a text with an upper-case first letter, and the rest unchanged."""
+    return text[:1].upper() + text[1:]
+
+
 def format_prose(text: str) -> Markup:
     """Escape a message, and show the parts in backticks as code."""
     parts = _CODE.split(str(text))

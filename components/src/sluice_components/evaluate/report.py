@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from sluice_ui.environment import load_environment
+from sluice_ui.formats import capitalize
 
 from sluice_components.evaluate.charts import list_charts
 from sluice_components.evaluate.plots import Picture, draw_pictures, slice_plot
@@ -175,14 +176,10 @@ def _slice(part: Slice, overall: Mapping[str, float]) -> tuple[Picture, Table]:
     return Picture(part.column, text, slice_plot(part, overall[score])), (header, [*rows, gap])
 
 
-def _capitalize(text: str) -> str:
-    return f"{text[:1].upper()}{text[1:]}"
-
-
 def _sentence(text: str) -> str:
     """Add a full stop, and capitalize unless the text starts with a name like `roc_auc`."""
     is_name = re.match(r"[a-z]*[_0-9]", text)
-    return f"{text if is_name else _capitalize(text)}."
+    return f"{text if is_name else capitalize(text)}."
 
 
 def _value(outcome: RuleResult) -> str:

@@ -46,8 +46,7 @@ def show_approval(
     ]
 
     def find_denial(choice: Choice) -> str:
-        denials = (visit.access.find_denial(right, namespace, name) for right in choice.rights)
-        return next(filter(None, denials), "")
+        return visit.access.find_first_denial(choice.rights, namespace, name)
 
     return visit.render(
         "console/approval.html",

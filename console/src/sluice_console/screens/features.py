@@ -3,7 +3,9 @@
 from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
+from sluice.services.access import LIST_DEPLOYMENTS
 
+from sluice_console.paging import select_page
 from sluice_console.problems import Problem, try_backend
 from sluice_console.visit import CurrentVisit
 
@@ -19,14 +21,13 @@ def show_features(
     from sluice.services.features import overview  # noqa: PLC0415 - slow to import
 
     namespace = namespace or visit.access.namespaces[0]
-    target = visit.require(overview.LIST_DEPLOYMENTS, namespace)
+    target = visit.require(LIST_DEPLOYMENTS, namespace)
     inventory = try_backend("model registry", lambda: overview.find_used_views(target))
     used = overview.Inventory() if isinstance(inventory, Problem) else inventory
     copies = try_backend("online store", lambda: overview.read_copies(target, used))
     views = overview.list_view_rows(used, None if isinstance(copies, Problem) else copies)
     streams = overview.list_streams(visit.access, namespace)
-    pages = max(1, -(-max(len(views), len(streams)) // PAGE_SIZE))
-    page = min(page, pages)
+    shown = select_page(range(max(len(views), len(streams))), page, PAGE_SIZE)
     return visit.render(
         "console/features.html",
         namespace=namespace,
@@ -36,8 +37,8 @@ def show_features(
         copies=copies,
         views=views,
         streams=streams,
-        first=(page - 1) * PAGE_SIZE,
-        last=page * PAGE_SIZE,
-        page=page,
-        pages=pages,
+        first=(shown.number - 1) * PAGE_SIZE,
+        last=shown.number * PAGE_SIZE,
+        page=shown.number,
+        pages=shown.last,
     )

@@ -11,6 +11,7 @@ from sluice.services.monitor.report import HELPERS
 from sluice.services.monitor.view import is_down
 from sluice.services.notices import Listener, listen
 
+from sluice_console.paging import select_page
 from sluice_console.problems import RefusalError, describe_error
 from sluice_console.rendering import build_link
 from sluice_console.visit import CurrentVisit
@@ -39,15 +40,14 @@ def list_incidents(
     if namespace:
         visit.require(incidents.LIST_INCIDENTS, namespace)
     found = incidents.search_incidents(visit.access, namespace, deployment.strip(), state)
-    pages = max(1, -(-len(found.rows) // PAGE_SIZE))
-    page = min(page, pages)
+    shown = select_page(found.rows, page, PAGE_SIZE)
     return visit.render(
         "console/incidents.html",
         found=found,
-        rows=found.rows[(page - 1) * PAGE_SIZE : page * PAGE_SIZE],
+        rows=shown.items,
         filters={"namespace": namespace, "deployment": deployment, "state": state},
-        page=page,
-        pages=pages,
+        page=shown.number,
+        pages=shown.last,
         **HELPERS,
     )
 

@@ -1,30 +1,22 @@
 """The overview: what needs a person, and all deployments."""
 
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from fastapi import APIRouter, Response
+from sluice.services.access import LIST_DEPLOYMENTS
 from sluice.services.demo.workspace import is_demo_running
 from sluice.services.overview.attention import Finding
-from sluice.services.overview.listing import LIST_DEPLOYMENTS, read_overview
+from sluice.services.overview.listing import read_overview
 
+from sluice_console.paging import select_page
 from sluice_console.rendering import build_link
 from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
 FINDINGS_PER_PAGE: Final = 8
 ROWS_PER_PAGE: Final = 50
-
-
-@dataclass(frozen=True, slots=True)
-class _Page:
-    items: Sequence[object]
-    number: int
-    last: int
-    total: int
 
 
 @router.get("/")
@@ -56,8 +48,8 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
     return visit.render(
         "console/overview.html",
         overview=overview,
-        rows=_select_page(rows, page, ROWS_PER_PAGE),
-        findings=_select_page(findings, needs, FINDINGS_PER_PAGE),
+        rows=select_page(rows, page, ROWS_PER_PAGE),
+        findings=select_page(findings, needs, FINDINGS_PER_PAGE),
         topics=Counter(one.topic for one in overview.findings),
         query=query,
         vary=partial(build_link, **query, **pages),
@@ -66,13 +58,6 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
         target=target,
         is_demo=not (overview.rows or target.is_cluster) and is_demo_running(target.home),
     )
-
-
-def _select_page(items: Sequence[object], number: int, size: int) -> _Page:
-    """Return the nearest page that exists, because a list can shrink between two refreshes."""
-    last = max(1, -(-len(items) // size))
-    number = min(max(number, 1), last)
-    return _Page(items[(number - 1) * size : number * size], number, last, len(items))
 
 
 def _locate(finding: Finding) -> str:

@@ -124,8 +124,7 @@ def _render_confirmation(  # noqa: PLR0913, PLR0917 - the parts of the address
 
 
 def _find_denial(visit: Visit, namespace: str, name: str, key: str) -> str:
-    denials = (visit.access.find_denial(right, namespace, name) for right in COMMANDS[key].rights)
-    return next(filter(None, denials), "")
+    return visit.access.find_first_denial(COMMANDS[key].rights, namespace, name)
 
 
 def _link_action(namespace: str, name: str, offer: Offer) -> str:

@@ -1,7 +1,7 @@
 """The name and rights of one user, and the objects that the user can see in all namespaces."""
 
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -37,6 +37,7 @@ class Right:
 
 
 VIEW_DEPLOYMENTS: Final = Right(verb="get", kind=MODEL_DEPLOYMENT, role="sluice-viewer")
+LIST_DEPLOYMENTS: Final = replace(VIEW_DEPLOYMENTS, verb="list")
 
 
 @contextmanager
@@ -142,6 +143,10 @@ class Access:
         # The right on all objects comes first, so that a list needs one request for all its rows.
         return "" if may() or (name and may(name)) else _format_denial(right, namespace)
 
+    def find_first_denial(self, rights: Iterable[Right], namespace: str, name: str = "") -> str:
+        """Return the denial of the first right that the user lacks, or "" if there is none."""
+        return next(filter(None, (self.find_denial(one, namespace, name) for one in rights)), "")
+
     def list_objects(self, kind: Kind, namespace: str = "") -> list[Object]:
         """Return the objects that the user may list, in one namespace or in all.
 
@@ -201,7 +206,7 @@ class Access:
         if all(one is None for one in lists.values()) and kind.namespaced:
             where = namespace or (scopes[0] if len(scopes) == 1 else session.namespace)
             if not any(self._may("list", MODEL_DEPLOYMENT, scope) for scope in scopes):
-                denial = _format_denial(replace(VIEW_DEPLOYMENTS, verb="list", kind=kind), where)
+                denial = _format_denial(replace(LIST_DEPLOYMENTS, kind=kind), where)
                 advice = "" if namespace else _OTHER_NAMESPACE
                 raise ForbiddenError(denial + advice, code="Forbidden")
         elif namespace and lists[namespace] and kind == MODEL_DEPLOYMENT:

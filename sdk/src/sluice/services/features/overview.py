@@ -12,7 +12,7 @@ from sluice_features.online import ViewStatus
 from sluice_features.online.writer import read_clock
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 
-from sluice.services.access import Access, Right
+from sluice.services.access import Access
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.features.catalog import describe_views
 from sluice.services.features.expiry import warn_if_expired
@@ -31,7 +31,6 @@ from sluice.services.rollouts import build_current_view
 from sluice.services.target import Target
 
 __all__ = [
-    "LIST_DEPLOYMENTS",
     "Inventory",
     "find_used_views",
     "list_streams",
@@ -39,10 +38,9 @@ __all__ = [
     "read_copies",
 ]
 
-LIST_DEPLOYMENTS: Final = Right(verb="list", kind=MODEL_DEPLOYMENT, role="sluice-viewer")
 MAX_CACHED_MODELS: Final = 2000
-_pinned_views: Final[dict[tuple[str, str], list[OnlineView]]] = {}
-"""The views by model URI and digest. A digest always identifies the same content."""
+_pinned_views: Final[dict[tuple[str, str, str], list[OnlineView]]] = {}
+"""The views by namespace, URI and digest. Each namespace may have its own registry."""
 _pinned_lock: Final = Lock()
 
 
@@ -81,7 +79,7 @@ class StreamRow:
 
 class _CachingReader(ModelReader):
     def read(self, choice: ModelChoice) -> list[OnlineView]:  # type: ignore[explicit-override]
-        key = (choice.uri, choice.digest)
+        key = (self._scope.target.namespace, choice.uri, choice.digest)
         if (views := _pinned_views.get(key)) is not None:
             return views
         views = super().read(choice)
@@ -100,7 +98,7 @@ def find_used_views(target: Target) -> Inventory:
         reader = _CachingReader(scope, registry)
         if not target.is_cluster:
             return take_inventory(scope, registry, reader=reader)
-        # A spec can name another team's model, which the operator may have refused.
+        # The operator may have refused the model in a spec.
         add_deployments(found := Inventory(), target, reader, only_accepted=True)
         return found
 

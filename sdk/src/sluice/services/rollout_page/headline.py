@@ -11,6 +11,7 @@ from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.message import get_code
 from sluice_operator.rollout.status import Status
+from sluice_ui.formats import capitalize
 
 from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
@@ -61,11 +62,6 @@ def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> list[str]:
         if one.is_deciding and cause.startswith(f"Gate {one.status['name']}:")
     ]
     return [*found, hide_passwords(cause)]
-
-
-def capitalize(text: str) -> str:
-    """Return a text with an upper-case first letter, and the rest unchanged."""
-    return text[:1].upper() + text[1:]
 
 
 def describe_status(

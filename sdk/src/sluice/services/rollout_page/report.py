@@ -4,10 +4,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from sluice_package.atomic_write import write_text_atomically
+from sluice_ui.formats import capitalize
 
 from sluice.services.history.explain import NumberedDecision, decisions_to_dict
 from sluice.services.history.source import ReplayedAttempt
-from sluice.services.rollout_page.headline import Headline, capitalize, describe_ending
+from sluice.services.rollout_page.headline import Headline, describe_ending
 from sluice.services.rollout_page.page import build_attempt_page
 from sluice.services.rollout_page.record import build_record
 from sluice.services.templates import render_report
