@@ -12,7 +12,7 @@ from sluice_console.server import serve_console
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, TRAINING_RUN
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
-from support.console.browser import check_page, open_page, visit
+from support.console.browser import PHONE, check_page, open_page, visit
 from support.console.watched import serve_churn, write_stream
 from support.features.projects import PAYMENTS, write_package, write_project
 from support.monitor.objects import hours_ago, measure, write_incident, write_monitor
@@ -99,6 +99,8 @@ def page(browser, home):
 
 
 def test_a_drift_is_followed_to_its_incident_and_to_retraining(page, home):
+    visit(page, "/incidents")
+    check_page(page, "incidents-empty")
     visit(page, MONITOR)
     check_page(page, "monitor-empty")
     write_drift(home.objects)
@@ -120,6 +122,10 @@ def test_a_drift_is_followed_to_its_incident_and_to_retraining(page, home):
     check_page(page, "incident")
     visit(page, "/incidents")
     check_page(page, "incidents")
+    write_incident(home.objects, owner="w" * 100)
+    page.set_viewport_size(PHONE)
+    expect(page.locator("main")).to_contain_text("w" * 100)
+    assert page.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
 
 
 def test_an_outdated_report_is_accessible(browser, home, tmp_path):
@@ -130,6 +136,13 @@ def test_an_outdated_report_is_accessible(browser, home, tmp_path):
     with open_page(browser, file.as_uri()) as page:
         expect(page.locator("#conclusion")).to_contain_text("out of date")
         check_page(page, "monitor-report")
+
+
+def test_the_empty_features_screen_is_accessible(page, home):
+    home.objects.path(MODEL_DEPLOYMENT, ("default", "churn")).unlink()
+    visit(page, "/features")
+    expect(page.locator(".empty").first).to_be_visible()
+    check_page(page, "features-empty")
 
 
 def test_views_and_streams_are_accessible(page, home, tmp_path):

@@ -1,7 +1,7 @@
 """The rollout screen, the explanation of a decision, and the confirmation of an action."""
 
 from dataclasses import asdict
-from datetime import datetime
+from datetime import MAXYEAR, MINYEAR, datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Annotated
@@ -51,7 +51,10 @@ def show_decision(
     visit: CurrentVisit, namespace: str, name: str, attempt: int, at: datetime
 ) -> Response:
     """Replay and explain the decisions at one moment."""
-    target, at = visit.require(VIEW_DEPLOYMENTS, namespace, name), to_datetime(at)
+    target = visit.require(VIEW_DEPLOYMENTS, namespace, name)
+    if at.year in {MINYEAR, MAXYEAR}:  # the conversion to UTC could overflow
+        raise RefusalError(HTTPStatus.BAD_REQUEST, "`at`: The year is out of range.")
+    at = to_datetime(at)
     record = read_attempt(target, name, attempt)
     return visit.render(
         "console/rollout_decision.html",

@@ -10,7 +10,7 @@ from typing import Final
 from sluice_core.errors import SpecError
 from sluice_core.user import find_user
 from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import ForbiddenError, NotFoundError
+from sluice_kube.errors import ForbiddenError, NotFoundError, UnavailableError
 from sluice_kube.kubeconfig import read_kubeconfig
 from sluice_kube.resources import MODEL_DEPLOYMENT, NAMESPACE, Kind, Object, name_of, namespace_of
 from sluice_operator.laptop.home import NAMESPACE as LOCAL_NAMESPACE
@@ -57,6 +57,11 @@ def share_login(target: Target) -> Iterator[Target]:
 def is_login_rejected(error: Exception) -> bool:
     """Return whether an error means that the API server did not accept the credentials."""
     return isinstance(error, ForbiddenError) and error.code == "Unauthorized"
+
+
+def is_api_server_down(error: Exception) -> bool:
+    """Return whether an error means that the API server did not respond."""
+    return isinstance(error, UnavailableError) and error.code == "ConnectionFailed"
 
 
 class Access:
@@ -135,10 +140,10 @@ class Access:
             name: The name of the object, for roles with `resourceNames`.
         """
         self.select(namespace)
-        if not self.is_cluster:
-            return ""
         if name and not _NAME.fullmatch(name):  # in a URL, it could address another object
             raise NotFoundError(f"there is no {right.kind.kind} {name!r}; check the address")
+        if not self.is_cluster:
+            return ""
         may = partial(self._may, right.verb, right.kind, namespace, right.subresource)
         # The right on all objects comes first, so that a list needs one request for all its rows.
         return "" if may() or (name and may(name)) else _format_denial(right, namespace)

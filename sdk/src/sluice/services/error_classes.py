@@ -47,6 +47,7 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "BatchNotRecorded": errors.UnavailableError,
     "AllRowsRejected": errors.InvalidInputError,
     "InvalidModelUri": errors.InvalidInputError,
+    "InvalidAuditQuery": errors.InvalidInputError,
     **dict.fromkeys(
         ("InvalidCheckpoint", "InvalidAuditKey", "InvalidAuditLogFile", "InvalidRedaction"),
         errors.InvalidInputError,

@@ -10,6 +10,7 @@ from sluice_core.text import hide_passwords
 from sluice_kube.errors import RefusedError
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object
 from sluice_ledger.audit import AuditEntry, AuditKind
+from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.audit_trail.history import DeploymentHistory
@@ -98,6 +99,7 @@ def read_releases(target: Target, name: str) -> Releases:
     """
     rollouts = open_rollouts(target)
     body = rollouts.find(name)
+    parse_status(body)  # reports a damaged status
     status = body.get("status") or {}
     attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
     objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))

@@ -29,8 +29,9 @@ def parse_object(kind: type[Parsed], body: Object) -> Parsed:
         return kind.model_validate(body)
     except ValidationError as error:
         first = error.errors()[0]
+        subject = f"{kind.__name__} {name_of(body)}" if "metadata" in body else kind.__name__
         raise DamagedError(
-            f"{kind.__name__} {name_of(body)}: {'.'.join(map(str, first['loc']))}: {first['msg']};"
+            f"{subject}: {'.'.join(map(str, first['loc']))}: {first['msg']};"
             " correct the object, or use the version of Sluice that wrote it",
             code="InvalidObject",
         ) from error
