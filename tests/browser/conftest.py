@@ -1,4 +1,5 @@
 import pytest
+from sluice_console import slow_reads
 from support.console.browser import launch_browser
 
 
@@ -6,3 +7,9 @@ from support.console.browser import launch_browser
 def browser():
     with launch_browser() as launched:
         yield launched
+
+
+@pytest.fixture(autouse=True)
+def _wait_for_reads(monkeypatch):
+    """On a busy machine, a test would otherwise see a page that is still loading."""
+    monkeypatch.setattr(slow_reads, "WAIT_SECONDS", 50)

@@ -2,14 +2,16 @@
 
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from threading import Event
 
 import pytest
 from fastapi import APIRouter
 from jinja2 import DictLoader
 from playwright.sync_api import expect
 from sluice.errors import UnavailableError
+from sluice.services.audit_trail import questions
 from sluice.services.target import Target
-from sluice_console import app
+from sluice_console import app, slow_reads
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import load_templates
 from sluice_console.server import serve_console
@@ -128,10 +130,27 @@ def test_an_outage_keeps_the_page_and_shows_the_age_of_its_data(page, sample):
     expect(page.locator("#stale")).to_be_hidden()
 
 
+def test_a_page_without_updates_refreshes_until_a_slow_service_responds(page, monkeypatch):
+    released = Event()
+
+    def fail_late(_source):
+        released.wait(120)
+        raise UnavailableError("the ledger timed out")
+
+    monkeypatch.setattr(slow_reads, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(questions, "list_inventory", fail_late)
+    visit(page, "/audit")
+    expect(page.locator("#problem")).to_contain_text("Still loading")
+    released.set()
+    expect(page.locator("#problem")).to_contain_text("the ledger timed out")
+    expect(page.locator("#live")).to_be_hidden()
+    expect(page.locator("#stale")).to_be_hidden()
+
+
 def test_an_expired_session_is_reported_and_a_lost_right_removes_the_data(page, sample):
     cookies = page.context.cookies()
     page.context.clear_cookies()
-    expect(page.locator("#stale")).to_contain_text("Your session has expired")
+    expect(page.locator("#stale")).to_contain_text("Your session has expired. Open the complete")
 
     sample.error = RefusalError(HTTPStatus.FORBIDDEN, "You need a permission.")
     page.context.add_cookies(cookies)

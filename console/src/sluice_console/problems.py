@@ -7,7 +7,7 @@ from threading import BoundedSemaphore
 from typing import Final, Literal, TypeVar, get_args
 
 from sluice import errors
-from sluice.services.access import is_login_rejected
+from sluice.services.access import is_api_server_down, is_login_rejected
 from sluice.services.error_classes import choose_error_class
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 
@@ -23,6 +23,7 @@ _STATUSES: Final[dict[type[Exception], HTTPStatus]] = {
     errors.InvalidInputError: HTTPStatus.BAD_REQUEST,
 }
 _TITLES: Final = {
+    HTTPStatus.ACCEPTED: "Still loading",
     HTTPStatus.BAD_REQUEST: "The request is not valid",
     HTTPStatus.UNAUTHORIZED: "You are not logged in",
     HTTPStatus.FORBIDDEN: "You do not have access",
@@ -49,6 +50,11 @@ class Problem:
     code: str = ""
 
     @property
+    def is_pending(self) -> bool:
+        """Whether the service is only slow, and may still respond."""
+        return self.status is HTTPStatus.ACCEPTED
+
+    @property
     def title(self) -> str:
         """The heading for the error."""
         return _TITLES.get(self.status, "The request failed")
@@ -61,6 +67,9 @@ def describe_error(error: Exception) -> Problem:
     code = getattr(error, "code", "")
     if is_login_rejected(error):
         return Problem(HTTPStatus.UNAUTHORIZED, format_message(error), code)
+    if is_api_server_down(error):
+        message = f"The Kubernetes API server is not responding. Details: {format_message(error)}"
+        return Problem(HTTPStatus.SERVICE_UNAVAILABLE, message, code)
     kind = type(error) if isinstance(error, errors.SluiceError) else choose_error_class(error, code)
     return Problem(_STATUSES.get(kind, HTTPStatus.BAD_GATEWAY), format_message(error), code)
 

@@ -2,6 +2,7 @@
 
 import secrets
 from dataclasses import dataclass, field
+from functools import cached_property
 from http import HTTPStatus
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import parse_qsl, quote, unquote
@@ -16,6 +17,7 @@ from sluice_console.links import Links
 from sluice_console.login import Login, is_equal
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import render_page
+from sluice_console.slow_reads import PageReads
 
 Tone = Literal["good", "bad", "warn", "plain"]
 MAX_FORM_BYTES: Final = 64 * 1024
@@ -39,6 +41,12 @@ class Visit:
         links: Links = self.request.app.state.links
         return links.select(self.request.path_params.get("namespace", ""))
 
+    @cached_property
+    def reads(self) -> PageReads:
+        """The page's reads from the ledger, the model registry and the online store."""
+        request = self.request
+        return PageReads((self.access.user, self.csrf_token, request.method, str(request.url)))
+
     def require(self, right: Right, namespace: str, name: str = "") -> Target:
         """Return the installation of a namespace, with the user's credentials.
 
@@ -58,7 +66,11 @@ class Visit:
         tone, _, text = unquote(stored).partition(" ")
         notice = (tone, text) if tone in {"good", "bad", "warn", "plain"} else None
         common = {"visit": self, "user": self.access.user, "notice": notice}
+        common["is_waiting"] = self.reads.is_waiting
+        self.reads.finish()
         response = render_page(self.request, template, status, context | common)
+        if self.reads.is_waiting:
+            response.headers["retry-after"] = "1"
         if self.request.cookies.get(self._name_cookie("csrf")) != self.csrf_token:
             self._set_cookie(response, "csrf", self.csrf_token, None)
         if stored:

@@ -2,11 +2,15 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from html.parser import HTMLParser
+from typing import Any
 
 import httpx
 from sluice.services.target import Target
 from sluice_console.server import serve_console
+
+from support.eventually import eventually
 
 _VOID = frozenset({"br", "hr", "img", "input", "link", "meta"})
 
@@ -53,6 +57,14 @@ class Html(HTMLParser):
 
 class ConsoleClient(httpx.Client):
     """A client with cookies that follows redirects, like a browser."""
+
+    def get(self, *args: Any, **options: Any) -> httpx.Response:
+        """Repeat the request while the page waits for a slow service, as the script does."""
+        get = partial(super().get, *args, **options)
+        found = get()
+        if "retry-after" in found.headers:
+            return eventually(lambda: "retry-after" not in (one := get()).headers and one, 60, 0.2)
+        return found
 
     def read(self, path: str, status: int = 200) -> Html:
         response = self.get(path)

@@ -17,6 +17,7 @@ from sluice.services.namespace_finder import MAX_RECHECKS, RECHECK_SECONDS, Name
 from sluice.services.registry_access import open_registry
 from sluice.services.target import Backends
 from sluice_components.predict.job import ModelChoice
+from sluice_console.problems import describe_error
 from sluice_console.settings import read_settings
 from sluice_core.errors import ModelNotFoundError
 from sluice_kube.errors import ClusterError, LoginError, NotFoundError, UnavailableError
@@ -171,3 +172,11 @@ def test_the_process_stays_healthy_without_the_api_server_and_stops_gracefully(a
             process.send_signal(signal.SIGTERM)
     assert (page.status_code, process.returncode) == (503, 0)
     assert "no response from" in Html(page)["cause"]
+
+
+def test_an_unreachable_api_server_is_named_before_the_details(access):
+    with pytest.raises(UnavailableError) as raised:
+        access.authenticate()
+    problem = describe_error(raised.value)
+    assert problem.status == 503
+    assert problem.message.startswith("The Kubernetes API server is not responding. Details: ")

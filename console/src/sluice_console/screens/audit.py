@@ -21,7 +21,7 @@ from sluice.services.audit_trail.times import parse_period, parse_range
 from sluice.services.audit_trail.trail import AuditSource
 from sluice.services.notices import Listener, listen
 
-from sluice_console.problems import Problem, RefusalError, try_backend
+from sluice_console.problems import Problem, RefusalError
 from sluice_console.visit import CurrentVisit, Visit
 
 router = APIRouter()
@@ -148,7 +148,9 @@ def show_audit(
     can_answer = question != "verify" or can_read_whole_log(target)
     if can_answer and asked.argument in {"", *given}:
         with listen(Listener(warn=warnings.append)):
-            answer = try_backend("ledger", partial(asked.answer, confine(target), given, start))
+            answer = visit.reads.read(
+                "ledger", partial(asked.answer, confine(target), given, start)
+            )
     words = [] if question == "verify" else [*asked.list_words(given), "--timezone=UTC"]
     return render(
         status=answer.status if isinstance(answer, Problem) else HTTPStatus.OK,

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Query, Response
 from sluice.services.access import LIST_DEPLOYMENTS
 
 from sluice_console.paging import select_page
-from sluice_console.problems import Problem, try_backend
+from sluice_console.problems import Problem
 from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
@@ -22,9 +22,9 @@ def show_features(
 
     namespace = namespace or visit.access.namespaces[0]
     target = visit.require(LIST_DEPLOYMENTS, namespace)
-    inventory = try_backend("model registry", lambda: overview.find_used_views(target))
+    inventory = visit.reads.read("model registry", lambda: overview.find_used_views(target))
     used = overview.Inventory() if isinstance(inventory, Problem) else inventory
-    copies = try_backend("online store", lambda: overview.read_copies(target, used))
+    copies = visit.reads.read("online store", lambda: overview.read_copies(target, used))
     views = overview.list_view_rows(used, None if isinstance(copies, Problem) else copies)
     streams = overview.list_streams(visit.access, namespace)
     shown = select_page(range(max(len(views), len(streams))), page, PAGE_SIZE)

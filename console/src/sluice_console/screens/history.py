@@ -46,11 +46,12 @@ def show_history(
     with listen(Listener(warn=warnings.append)):
         releases = read_releases(target, name)
         add_past = partial(add_logged_past, releases, confine(target))
-        logged = releases if denial else try_backend("ledger", add_past)
+        logged = releases if denial else visit.reads.read("ledger", add_past)
         releases = releases if isinstance(logged, Problem) else logged
         versions, metrics = list_versions(releases), find_logged_metrics(releases)
         missing = [one for one in versions if one not in metrics]
-        registered = try_backend("model registry", partial(read_registry_metrics, target, missing))
+        read_metrics = partial(read_registry_metrics, target, missing)
+        registered = visit.reads.read("model registry", read_metrics)
     metrics |= {} if isinstance(registered, Problem) else registered
     names = list_metric_names(metrics.values())
     shown = metric or next(iter(names), "")

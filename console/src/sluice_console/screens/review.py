@@ -127,7 +127,7 @@ def _render(visit: Visit, desk: Desk, key: str, after: str, **context: Any) -> R
         with desk.open_queue() as queue:
             return Labeller(queue, desk.name, user).find_position(key=key, after=after)
 
-    position = try_backend("ledger", find)
+    position = visit.reads.read("ledger", find)
     if isinstance(position, Position) and position.question:
         _SHOWN.add(visit, desk, position.question.key, position.question.row)
     context = {"shows_prediction": False, "refusal": None, "typed": ""} | context

@@ -8,7 +8,7 @@ const FIELDS = new Set(["INPUT", "TEXTAREA", "SELECT"]);
 const main = document.querySelector("main");
 const banner = document.getElementById("stale");
 const toggle = document.getElementById("live");
-const interval = 1000 * Number(main.dataset.refresh);
+let interval = 1000 * Number(main.dataset.refresh);
 const state = { tag: "", loadedAt: Date.now(), askedAt: Date.now(), busy: false, paused: false, cause: "" };
 
 const keyOf = (node) => node.getAttribute?.("id");
@@ -76,14 +76,17 @@ async function load() {
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
   if (response.status === 304) return "";
-  if (response.status === 401 || response.type === "opaqueredirect") {
-    return "Your session has expired. Reload the page to log in again.";
-  }
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (!page.querySelector("main[data-refresh]")) return `The server responded with status ${response.status}.`;
-  if (response.status >= 500) return page.getElementById("cause").textContent;
-  if (response.ok && "problem" in main.dataset) location.reload();
+  const next = page.querySelector("main[data-refresh]");
+  const error = next?.matches("[data-problem]") && page.getElementById("cause").textContent;
+  if (response.status === 401 || response.type === "opaqueredirect") {
+    return `Your session has expired. ${error || "Reload the page to log in again."}`;
+  }
+  if (!next) return `The server responded with status ${response.status}.`;
+  if (error && response.status >= 500) return error;
+  if (!error && "problem" in main.dataset) location.reload();
   else show(page);
+  if (!error) interval = 1000 * Number(next.dataset.refresh);
   state.tag = response.headers.get("ETag");
   return "";
 }
@@ -91,7 +94,8 @@ async function load() {
 async function refresh() {
   const askedAt = Date.now();
   Object.assign(state, { busy: true, askedAt });
-  state.cause = await load().catch(() => "The console is unreachable.");
+  state.cause = await load().catch(({ name }) =>
+    name === "TimeoutError" ? "The request timed out. Retrying." : "The console is unreachable.");
   if (!state.cause) state.loadedAt = askedAt;
   state.busy = false;
   showAge();
@@ -99,7 +103,7 @@ async function refresh() {
 
 function showAge() {
   const isLate = state.busy && Date.now() - state.askedAt > GRACE_MS;
-  const isOld = Date.now() - state.loadedAt > interval + TIMEOUT_MS;
+  const isOld = interval && Date.now() - state.loadedAt > interval + TIMEOUT_MS;
   const cause = state.paused ? "Updates are paused." : state.cause || (isLate || isOld ? "Waiting for a response." : "");
   banner.hidden = !cause || "problem" in main.dataset;
   document.body.classList.toggle("is-stale", !banner.hidden && !state.paused);
@@ -112,7 +116,8 @@ function showAge() {
 
 function tick() {
   if (document.hidden) return;
-  if (!state.busy && !state.paused && Date.now() - state.askedAt >= interval) refresh();
+  toggle.hidden = !interval && !state.paused;
+  if (interval && !state.busy && !state.paused && Date.now() - state.askedAt >= interval) refresh();
   showAge();
 }
 
