@@ -142,7 +142,8 @@ def test_the_rollouts_can_be_followed_in_the_console(played, pages):
 
 
 def test_the_console_can_be_opened_again_and_explains_the_last_rollback(played):
-    assert f"sluice console --home {played / 'home'}\n" in (played / "output.log").read_text()
+    reopen = f"sluice console --workspace {played / 'workspace'} --home {played / 'home'}\n"
+    assert reopen in (played / "output.log").read_text()
     with open_console(Target(home=played / "home")) as console:
         assert "/4 was rolled back, because" in console.read("/")["findings"]
 

@@ -6,6 +6,7 @@ from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
 from sluice.services.rollout_page.tiles import build_tiles
 from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_ui.formats import format_evidence
 from support.console.rollouts import ERRORS, QUALITY
 
 
@@ -41,3 +42,28 @@ def test_a_shifted_business_metric_is_not_drawn_against_the_margin(lowest, is_sh
     chart = draw({"name": "a", "metric": "BusinessKPI", "kpi": kpi})
     assert ("lowest value" in chart.title) is is_shifted
     assert any(one.label.startswith("Margin") for one in chart.levels) is not is_shifted
+
+
+def build_tile(gate, **shown):
+    strategy = {"type": "Canary", "steps": [{"setWeight": 20}]}
+    stated = {"model": {"uri": "models:/churn/1"}, "strategy": strategy, "gates": [gate]}
+    record = AttemptRecord(name="churn", number=2, spec=Spec.model_validate(stated))
+    return build_tiles(record, [{"name": gate["name"], "samples": 900} | shown])[0]
+
+
+@pytest.mark.parametrize(("verdict", "is_explained"), [("Safe", True), ("Harm", False)])
+def test_an_empty_bin_is_explained_unless_harm_is_proven(verdict, is_explained):
+    tile = build_tile({"name": "a", "metric": "FeatureDrift"}, verdict=verdict, estimate=0.0)
+    assert ("rare" in tile.note) is is_explained
+
+
+@pytest.mark.parametrize(("lower", "text"), [(-7.46e-5, "-0.01%"), (-1.23e-5, "-0.001%")])
+def test_a_bound_close_to_zero_has_few_digits_and_keeps_its_sign(lower, text):
+    gate = {"name": "a", "metric": "RejectionRate"}
+    tile = build_tile(gate, verdict="Safe", lower=lower, upper=0.03881)
+    assert dict(tile.facts)["Bounds"] == f"{text} to +3.88%"
+
+
+def test_extreme_e_values_are_shown_in_words():
+    shown = [format_evidence(one) for one in (1e300, 8931.2, 1e-40)]
+    assert shown == ["over 1 million", "8,931", "under 0.001"]

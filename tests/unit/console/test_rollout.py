@@ -3,10 +3,12 @@
 import shutil
 from dataclasses import replace
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
+from sluice.services.local import find_workspace
 from sluice.services.rollout_page import journal
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import build_record, explain_moment
@@ -19,7 +21,7 @@ from sluice_operator.controller import journal as operator_journal
 from sluice_operator.controller import recorder
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_ui.formats import format_number
+from sluice_ui.formats import format_evidence, format_number
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS, ERRORS, LATENCY, find_links, start
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name
@@ -99,11 +101,12 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
 def test_numbers_equal_the_cli_and_survive_the_next_attempt(serving, console):
     start(serving, "2", FAILING, WAIT, [LATENCY, ERRORS]).until(Phase.ROLLED_BACK)
     view, page = read_view(serving.home, NAME), console.read(ADDRESS)
-    assert "Gate errors proved harm" in page["status"]
+    assert "Gate “errors” proved harm" in page["status"]
     assert page["gates"].startswith("Gates errors")
     for gate in view["gates"]:
         text = page[f"gate-{gate['name']}"]
-        values = (gate["samples"], gate["eHarm"], gate["eSafe"], *gate["effect"].values())
+        values = (gate["samples"], *gate["effect"].values())
+        assert all(f"{format_evidence(gate[key])} (proof" in text for key in ("eHarm", "eSafe"))
         assert all(format_number(one) in text for one in values if one is not None)
         assert gate["verdict"] in text
         assert gate["explanation"] in text
@@ -117,6 +120,16 @@ def test_numbers_equal_the_cli_and_survive_the_next_attempt(serving, console):
     pruned = console.read(f"{ADDRESS}?attempt=2")
     assert "revisionHistoryLimit" in pruned["record-notes"]
     assert "Gate errors: harm proven" in pruned["status"]
+
+
+def test_a_stopped_installation_shows_the_last_rollback_and_its_own_start_command(laptop):
+    laptop.wants("1").until(Phase.HEALTHY)
+    start(laptop, "2", FAILING, WAIT, [ERRORS]).until(Phase.ROLLED_BACK)
+    target = Target(home=laptop.home.root, workspace=Path("models"))
+    rollback, remedy = read_rollout_page(target, NAME).headline.details
+    assert rollback.startswith("churn/2 was rolled back. Gate “errors” proved harm.")
+    assert f"`sluice up --workspace models --home {target.home}`" in remedy
+    assert find_workspace(target) == Path("models")
 
 
 def test_each_decision_opens_the_explanation_that_the_cli_gives(serving, console):
@@ -172,6 +185,8 @@ def test_a_verdict_comes_from_the_status_and_not_from_the_evidence(serving):
     _, safety = tile.bars
     assert (safety.fraction, safety.colour, tile.is_awaited) == (1, "muted", True)
     assert "not proven" in tile.sentence
+    goal = "must prove that the candidate has a rate of errors below 9 times that of stable"
+    assert goal in read_page(serving).headline.details[0]
     assert replace(safety, value=0.0).fraction == 0
 
 

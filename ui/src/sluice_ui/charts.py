@@ -70,6 +70,8 @@ class Chart:
     x_label: str = "Time (UTC)"
     x_step: float = 0.0
     """The distance between the ticks of a numeric x. By default, it is a round number."""
+    empty: str = "No data"
+    """The text to show if there are no values."""
 
     def __html__(self) -> str:
         """Render the chart with its legend and table."""

@@ -25,6 +25,7 @@ def load_environment(*packages: str) -> Environment:
         "age": formats.format_age,
         "span": formats.format_span,
         "number": formats.format_number,
+        "evidence": formats.format_evidence,
         "percent": formats.format_percent,
         "prose": formats.format_prose,
     }

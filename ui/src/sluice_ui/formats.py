@@ -13,6 +13,7 @@ Moment = datetime | str | float
 _UNITS: Final = (("day", 86400), ("hour", 3600), ("minute", 60), ("second", 1))
 _CODE: Final = re.compile(r"`([^`\n]+)`")
 _THOUSAND: Final = 1000
+_MILLION: Final = 1e6
 _EXPONENT_FROM: Final = 1e12
 
 
@@ -67,6 +68,13 @@ def format_number(value: float | None, digits: int = 3) -> str:
     if abs(value) < _EXPONENT_FROM and (isinstance(value, int) or abs(value) >= _THOUSAND - 0.5):
         return f"{value:,.0f}"
     return f"{value + 0.0:.{digits}g}"
+
+
+def format_evidence(e_value: float) -> str:
+    """Return an e-value, without the digits of one that is far beyond any threshold."""
+    if e_value > _MILLION:
+        return "over 1 million"
+    return "under 0.001" if e_value < 1 / _THOUSAND else format_number(e_value)
 
 
 def format_percent(fraction: float | None, digits: int = 3) -> str:

@@ -3,6 +3,8 @@
 import os
 import sys
 from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -12,7 +14,7 @@ from sluice_cli.commands.open_ui import wait_for_interrupt
 from sluice_cli.options import Output, OutputOption, with_target_excluding
 
 
-@with_target_excluding()
+@with_target_excluding("workspace")
 def console(
     target: Target,
     port: Annotated[
@@ -23,6 +25,15 @@ def console(
             max=65535,
             help="port on 127.0.0.1; 0 picks a free one",
             show_default="9080, or a free one",
+        ),
+    ] = None,
+    workspace: Annotated[
+        Path | None,
+        typer.Option(
+            "--workspace",
+            "-w",
+            help="folder for artifacts and the model registry",
+            show_default="that of the running Sluice, or build/sluice",
         ),
     ] = None,
     no_browser: Annotated[
@@ -37,10 +48,14 @@ def console(
     """
     import webbrowser
 
+    from sluice.services.local import check_workspace
     from sluice_console.server import serve_console, tune_process
 
     from sluice_cli.output import print_json, print_progress
 
+    if workspace:
+        check_workspace(target.home, workspace)
+        target = replace(target, workspace=workspace)
     tune_process()
     with suppress(KeyboardInterrupt), serve_console(target, port) as address:
         if output is Output.JSON:

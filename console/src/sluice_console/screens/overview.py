@@ -15,7 +15,7 @@ from sluice_console.rendering import build_link
 from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
-FINDINGS_PER_PAGE: Final = 8
+FINDINGS_PER_PAGE: Final = 25
 ROWS_PER_PAGE: Final = 50
 
 

@@ -41,6 +41,9 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
         name=name,
         target=target,
         page=page,
+        denial=visit.access.summarize_denials(
+            (COMMANDS[one.key].rights for one in page.offers), namespace, name
+        ),
         denials={one.key: _find_denial(visit, namespace, name, one.key) for one in page.offers},
         link_action=partial(_link_action, namespace, name),
     )

@@ -146,11 +146,21 @@ class Access:
             return ""
         may = partial(self._may, right.verb, right.kind, namespace, right.subresource)
         # The right on all objects comes first, so that a list needs one request for all its rows.
-        return "" if may() or (name and may(name)) else _format_denial(right, namespace)
+        return "" if may() or (name and may(name)) else _format_denial([right], namespace)
 
     def find_first_denial(self, rights: Iterable[Right], namespace: str, name: str = "") -> str:
         """Return the denial of the first right that the user lacks, or "" if there is none."""
         return next(filter(None, (self.find_denial(one, namespace, name) for one in rights)), "")
+
+    def summarize_denials(
+        self, actions: Iterable[Iterable[Right]], namespace: str, name: str = ""
+    ) -> str:
+        """Name the first right that the user lacks for each action, or return "" if none is."""
+        denied = (
+            next((one for one in rights if self.find_denial(one, namespace, name)), None)
+            for rights in actions
+        )
+        return _format_denial([one for one in denied if one], namespace)
 
     def list_objects(self, kind: Kind, namespace: str = "") -> list[Object]:
         """Return the objects that the user may list, in one namespace or in all.
@@ -211,7 +221,7 @@ class Access:
         if all(one is None for one in lists.values()) and kind.namespaced:
             where = namespace or (scopes[0] if len(scopes) == 1 else session.namespace)
             if not any(self._may("list", MODEL_DEPLOYMENT, scope) for scope in scopes):
-                denial = _format_denial(replace(LIST_DEPLOYMENTS, kind=kind), where)
+                denial = _format_denial([replace(LIST_DEPLOYMENTS, kind=kind)], where)
                 advice = "" if namespace else _OTHER_NAMESPACE
                 raise ForbiddenError(denial + advice, code="Forbidden")
         elif namespace and lists[namespace] and kind == MODEL_DEPLOYMENT:
@@ -246,9 +256,14 @@ def _list_candidates(api: KubernetesClient, named: Collection[str]) -> Collectio
     return named
 
 
-def _format_denial(right: Right, namespace: str) -> str:
-    resource = "/".join(filter(None, (right.kind.plural, right.subresource)))
-    return (
-        f"You need the permission `{right.verb} {resource}` in namespace {namespace}, which the"
-        f" role `{right.role}` grants."
+def _format_denial(rights: Iterable[Right], namespace: str) -> str:
+    """Return one sentence for each role that grants some of the rights."""
+    by_role: dict[str, dict[str, None]] = {}
+    for right in rights:
+        resource = "/".join(filter(None, (right.kind.plural, right.subresource)))
+        by_role.setdefault(right.role, {})[f"`{right.verb} {resource}`"] = None
+    return " ".join(
+        f"You need the permission{'s' if len(names) > 1 else ''} {', '.join(names)} in namespace"
+        f" {namespace}, which the role `{role}` grants."
+        for role, names in by_role.items()
     )

@@ -6,7 +6,7 @@ from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses
 
-ANY_AMOUNT = " (by any amount at all)"
+ANY_AMOUNT = " (even slightly)"
 """Qualifies a hypothesis of harm that has no tolerance."""
 _EXAMPLE_SHARES = (0.5, 0.1)
 
@@ -66,7 +66,7 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     bound, percent = f"{side} than {limit:g}", f"{side} than {100 * limit:g}"
     in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
     points = "point" if percent.endswith(" 1") else "points"
-    some = "some" if side == "more" else "every"
+    some, relation = ("some", "above") if side == "more" else ("every", "below")
     own: dict[tuple[Metric, Comparison | None], str] = {
         (Metric.ACCURACY, Comparison.PAIRED): (
             f"loses {percent} {points} of accuracy against stable on the same requests"
@@ -91,10 +91,12 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
             f"differs from stable by a factor of {bound} in predictions without a label"
         ),
         (Metric.BUSINESS_KPI, None): f"lowers the business metric by a factor of {bound}",
-        (Metric.REJECTION_RATE, None): f"rejects {percent}% of the requests in addition to stable",
+        (Metric.REJECTION_RATE, None): (
+            f"raises the rejection rate by {percent} percentage {points}"
+        ),
     }
     if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
         return text
     if gate.comparison is Comparison.ABSOLUTE:
         return f"{METRICS[gate.metric].predicate} {percent}% of the time"
-    return f"{METRICS[gate.metric].predicate} {bound} times as often as stable"
+    return f"has a rate of {METRICS[gate.metric].noun} {relation} {limit:g} times that of stable"

@@ -39,6 +39,7 @@ from sluice.services.governance_objects import (
 from sluice.services.home import open_home
 from sluice.services.notices import inform, warn, warn_about_cluster
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 DEFAULT_PORT = 9000
 START_SECONDS = 120.0
@@ -164,6 +165,12 @@ def _wait_for_endpoint(home: Home) -> Endpoint | None:
             raise already_running_error(home, pid)
         time.sleep(0.05)
     return endpoint
+
+
+def find_workspace(target: Target) -> Path:
+    """Return the workspace of the running installation, or else the specified or default one."""
+    endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
+    return (endpoint and endpoint.workspace) or target.workspace or DEFAULT_WORKSPACE
 
 
 def check_workspace(folder: Path, workspace: Path) -> None:

@@ -55,6 +55,8 @@ class Target:
     """Whether the user specified the state directory, with --home or SLUICE_HOME."""
     session: Session | None = field(default=None, repr=False)
     """The login to use instead of the kubeconfig."""
+    workspace: Path | None = None
+    """The workspace of local mode, if the user specified it for the console."""
 
     @property
     def is_cluster(self) -> bool:
@@ -72,6 +74,8 @@ class Target:
         options = [word for flag, value in cluster.items() if value for word in (flag, str(value))]
         if not options and self.home != HOME:
             options = ["--home", str(self.home)]
+        if self.workspace and words == ("up",):
+            options = ["--workspace", str(self.workspace), *options]
         return shlex.join(["sluice", *words, *options])
 
 

@@ -12,9 +12,9 @@ from sluice_operator.registry.uri import parse_version
 
 from sluice.errors import InvalidInputError, UnavailableError
 from sluice.services.approvals.attach import build_from_package
-from sluice.services.local import find_endpoint
+from sluice.services.local import find_endpoint, find_workspace
 from sluice.services.rollout_wait import Model
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.target import Target
 
 WAIT_SECONDS: Final = 1.0
 """How long after the start of a read its callers wait for it."""
@@ -42,9 +42,12 @@ def load_attestations(target: Target, uid: str, model: Model) -> list[Attestatio
             code="InvalidModelUri",
         )
     is_exact = model.digest or not parse_version(model.uri)
-    if not (is_exact or target.is_cluster or find_endpoint(Home(root=target.home))):
+    is_known = target.is_cluster or target.workspace
+    if not (is_exact or is_known or find_endpoint(Home(root=target.home))):
         raise UnavailableError(  # another workspace could have another model with this number
-            f"Sluice is not running, so the workspace that has {uri} is unknown.", code="NotRunning"
+            f"Sluice is not running, so the workspace that has {uri} is unknown. Start Sluice, or"
+            " restart the console with `--workspace`.",
+            code="NotRunning",
         )
     began, read = _find_or_start(target, uid, model)
     if read and wait([read], max(0, began + WAIT_SECONDS - time.monotonic())).done:
@@ -71,6 +74,6 @@ def _find_or_start(target: Target, uid: str, model: Model) -> tuple[float, _Read
 
 def _run(read: _Read, target: Target, model: Model) -> None:
     try:
-        read.set_result(build_from_package(target, model, DEFAULT_WORKSPACE))
+        read.set_result(build_from_package(target, model, find_workspace(target)))
     except Exception as error:  # noqa: BLE001 - raised again in the caller's thread
         read.set_exception(error)

@@ -17,6 +17,7 @@ from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
 from sluice.services.audit_trail.questions import EntryFilter, build_query
 from sluice.services.audit_trail.results import AuditGap
 from sluice.services.audit_trail.trail import AuditSource, open_trail
+from sluice.services.local import find_workspace
 from sluice.services.target import Target
 
 READ_AUDIT_LOG: Final = Right(
@@ -37,7 +38,7 @@ class EntryPage:
 
 def confine(target: Target) -> AuditSource:
     """Return a source that has only the entries of the target's namespace."""
-    return AuditSource(target=target, namespace=target.namespace)
+    return AuditSource(target=target, workspace=find_workspace(target), namespace=target.namespace)
 
 
 def can_read_whole_log(target: Target) -> bool:

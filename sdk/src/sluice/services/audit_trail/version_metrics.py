@@ -10,8 +10,9 @@ from sluice_operator.registry.interface import NOT_FOUND_CODES
 from sluice_operator.registry.uri import parse_version
 
 from sluice.services.audit_trail.releases import Releases, Version
+from sluice.services.local import find_workspace
 from sluice.services.registry_access import open_registry
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.target import Target
 
 MAX_VERSIONS: Final = 20
 _PREFERRED: Final = ("roc_auc", "accuracy", "mean_absolute_error")
@@ -50,7 +51,7 @@ def read_registry_metrics(
     registered = [one for one in versions if parse_version(one.uri)]
     if not registered:
         return {}
-    with open_registry(target, DEFAULT_WORKSPACE, None, store=False) as registry:
+    with open_registry(target, find_workspace(target), None, store=False) as registry:
         client = registry.connect()
         return {one: found for one in registered if (found := _read_version(client, one))}
 

@@ -50,8 +50,11 @@ def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
         )
         _write_reports(summary, series, out, display)
     display.show_heading("the demo has stopped, and its state is kept")
-    display.show_line(f"to open the console again: {target.format_command('console')}")
-    resume = target.format_command("up", "--workspace", str(out / "workspace"))
+    reopen, resume = (
+        target.format_command(one, "--workspace", str(out / "workspace"))
+        for one in ("console", "up")
+    )
+    display.show_line(f"to open the console again: {reopen}")
     display.show_line(f"to serve its model again: {resume}")
     _check_outcomes(summary)
 

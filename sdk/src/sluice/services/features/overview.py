@@ -25,6 +25,7 @@ from sluice.services.features.inventory import (
 )
 from sluice.services.features.results import FeatureView
 from sluice.services.features.store_access import open_target_store
+from sluice.services.local import find_workspace
 from sluice.services.notices import Listener, listen
 from sluice.services.registry_access import open_registry
 from sluice.services.rollouts import build_current_view
@@ -93,7 +94,7 @@ class _CachingReader(ModelReader):
 
 def find_used_views(target: Target) -> Inventory:
     """Return the views of a namespace's deployments, and in local mode also of the project."""
-    scope = Scope(target=target)
+    scope = Scope(target=target, workspace=find_workspace(target))
     with open_registry(target, scope.workspace, None if target.is_cluster else "") as registry:
         reader = _CachingReader(scope, registry)
         if not target.is_cluster:

@@ -8,7 +8,7 @@ from typing import Final
 from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_ui.charts import Band, Chart, Line, Rule
-from sluice_ui.formats import format_number, format_percent
+from sluice_ui.formats import format_evidence, format_number, format_percent
 
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
@@ -220,7 +220,7 @@ def draw_evidence(
         lines=lines,
         levels=levels,
         marks=marks,
-        format_y=lambda power: format_number(10 ** min(power, 300)),
+        format_y=lambda power: format_evidence(10 ** min(power, 300)),
         y_range=(-2, max(one.at for one in levels) + 1),
     )
 

@@ -17,7 +17,7 @@ from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollout_view import RolloutView, name_models
-from sluice.services.rollouts import PENDING_MESSAGE, STOPPED, is_rejected
+from sluice.services.rollouts import PENDING_MESSAGE, is_rejected
 
 FAILURES: Final = frozenset({"RolledBack", "Undone"})
 """The outcomes that reject a model."""
@@ -57,11 +57,20 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
 def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> list[str]:
     """Return the cause of a rollback. For a gate, the plain finding precedes the statistics."""
     found = [
-        f"Gate {one.status['name']} proved harm. {one.sentence}"
+        f"Gate “{one.status['name']}” proved harm. {one.sentence}"
         for one in tiles
         if one.is_deciding and cause.startswith(f"Gate {one.status['name']}:")
     ]
     return [*found, hide_passwords(cause)]
+
+
+def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile], command: str) -> Headline:
+    """Describe a deployment while Sluice is stopped. `command` starts it."""
+    details = [f"To start it, run `{command}`. The rest of this page shows the last saved status."]
+    if record.ending.get("outcome") in FAILURES:
+        ending = describe_ending(record, tiles)
+        details.insert(0, " ".join((ending.title, *ending.details[:1])))
+    return Headline("bad", "Sluice is not running, so no requests are served.", details)
 
 
 def describe_status(
@@ -69,11 +78,6 @@ def describe_status(
 ) -> Headline:
     """Describe the current state of a deployment. `view` has the phase that users see."""
     message = name_models(view, view["message"])
-    if view["phase"] == STOPPED:
-        details = [
-            "Run `sluice up` to start it. The rest of this page shows the last saved status."
-        ]
-        return Headline("bad", "Sluice is not running, so no requests are served.", details)
     if view["message"] == PENDING_MESSAGE:
         stalled = [c["message"] for c in view.get("conditions", ()) if _is_stalled(c)]
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
@@ -91,7 +95,7 @@ def describe_status(
         unmet = [capitalize(one["message"]) for one in view["governance"]["unmet"]]
         return Headline("warn", f"{held} {state}. {_describe_traffic(view, status)}", unmet)
     if status.on_trial:
-        return _describe_trial(view, status, message)
+        return _describe_trial(view, status, message, tiles)
     return _describe_other(view, status, describe_ending(record, tiles), tiles)
 
 
@@ -99,7 +103,9 @@ def _is_stalled(condition: dict[str, str]) -> bool:
     return condition["type"] == "Stalled" and bool(condition["status"])
 
 
-def _describe_trial(view: RolloutView, status: Status, message: str) -> Headline:
+def _describe_trial(
+    view: RolloutView, status: Status, message: str, tiles: Sequence[GateTile]
+) -> Headline:
     model, tone = _name(view, status.candidate), "active"
     if status.pause is not None or get_code(status.message) == "Suspended":
         tone, title = "warn", f"The rollout of {model} is paused."
@@ -114,7 +120,12 @@ def _describe_trial(view: RolloutView, status: Status, message: str) -> Headline
             f"{model} is being {'promoted' if status.phase is Phase.PROMOTING else 'rolled out'}."
         )
     tone = "warn" if view["error"] or status.blind_since else tone
-    return Headline(tone, f"{title} {_describe_traffic(view, status)}", [message])
+    goals = [
+        f"Gate “{one.status['name']}” must prove that the candidate {one.goal}."
+        for one in tiles
+        if one.is_awaited and one.goal and get_code(status.message) == "WaitingForGates"
+    ]
+    return Headline(tone, f"{title} {_describe_traffic(view, status)}", [*goals, message])
 
 
 def _describe_other(

@@ -23,13 +23,14 @@ from sluice.services.rollout_page.headline import (
     Headline,
     describe_ending,
     describe_status,
+    describe_stopped,
 )
 from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
 from sluice.services.rollout_view import ROLES, RolloutView, get_desired_weight, list_notes
-from sluice.services.rollouts import build_current_view, open_rollouts
+from sluice.services.rollouts import STOPPED, build_current_view, open_rollouts
 from sluice.services.target import Target
 
 _TONES: Final = {
@@ -138,7 +139,11 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     is_current = record.number == status.attempt
     if is_current:
         page = _build_current(body, status, record)
-        headline = describe_status(view, status, record, page.tiles)
+        headline = (
+            describe_stopped(record, page.tiles, target.format_command("up"))
+            if view["phase"] == STOPPED
+            else describe_status(view, status, record, page.tiles)
+        )
     else:
         page = build_attempt_page(record)
         headline = describe_ending(record, page.tiles)

@@ -41,9 +41,11 @@ def describe_step(step: Step) -> str:
     if step.set_weight is not None:
         return f"Send {step.set_weight}% of the traffic"
     if step.mirror is not None:
-        return f"Mirror {step.mirror.percent}% of the traffic"
+        percent = step.mirror.percent
+        return f"Mirror {percent}% of the traffic" if percent else "Stop mirroring"
     if step.analysis is not None:
-        return f"Check {', '.join(step.analysis.gates)}"
+        gates = step.analysis.gates
+        return f"Pass gate{'s' if gates[1:] else ''} {', '.join(f'“{one}”' for one in gates)}"
     if step.pause is not None:
         duration = step.pause.duration
         return "Pause until resumed" if duration is None else f"Wait {format_duration(duration)}"

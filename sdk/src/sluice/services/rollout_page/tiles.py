@@ -1,11 +1,12 @@
 """A tile for each gate and segment. Verdicts come from the record, never from the bounds."""
 
 import math
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from sluice_core.api.v1alpha1 import Gate, GateRole, Metric
+from sluice_core.api.metric import METRICS
+from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.judge.segment_findings import format_limit
 from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
@@ -59,6 +60,10 @@ class GateTile:
     status: Plain
     """The gate as a ModelDeployment's status shows it."""
     sentence: str = ""
+    goal: str = ""
+    """What Safe would prove, as the predicate of a sentence about the candidate."""
+    note: str = ""
+    """Explains an estimate that could be misread."""
     is_awaited: bool = False
     facts: Sequence[tuple[str, str]] = ()
     bars: Sequence[EvidenceBar] = ()
@@ -129,6 +134,8 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
     tile = GateTile(
         status=shown,
         sentence=_describe_verdict(gate, state, shown["verdict"]),
+        goal=describe_safety(gate),
+        note=_explain_estimate(gate, shown),
         facts=_list_facts(shown, unit),
         segments=list(_build_segments(gate, shown, segment, points, marks)),
     )
@@ -148,6 +155,8 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
         worst = max(of_segments, key=lambda bar: bar.value)
         bars.insert(0, replace(worst, label="Evidence of harm in the worst segment"))
     chart = charts.draw_estimate(unit, points, marks)
+    if gate.comparison is Comparison.RELATIVE and METRICS[gate.metric].predicate:
+        chart = replace(chart, empty=f"No ratio until stable has {METRICS[gate.metric].noun}")
     return replace(
         tile,
         bars=bars,
@@ -169,13 +178,32 @@ def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
     return f"It is not proven that the candidate {describe_safety(gate)}."
 
 
+def _explain_estimate(gate: Gate, shown: Plain) -> str:
+    is_by_bin = gate.metric is Metric.FEATURE_DRIFT or (
+        gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE
+    )
+    if not is_by_bin or shown.get("estimate") != 0 or shown["verdict"] == "Harm":
+        return ""
+    return (
+        "The estimate describes a single class or bin, which is still empty for the candidate."
+        " That is common for a rare one, and is not proof of harm."
+    )
+
+
+def _format_briefly(value: float, style: Callable[[float], str]) -> str:
+    """Format a value, with fewer digits for a percentage that is close to zero."""
+    if not style(value).endswith("%"):
+        return style(value)
+    return style(round(value, 4) or round(float(f"{value:.1g}"), 6))
+
+
 def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]:
     facts = [("Samples", format_number(shown["samples"]))] if "samples" in shown else []
     if not shown.get("samples", 1):
         return facts
     style = unit.format if unit else format_number
     estimate, lower, upper = (
-        None if shown.get(key) is None else style(shown[key])
+        None if shown.get(key) is None else _format_briefly(shown[key], style)
         for key in ("estimate", "lower", "upper")
     )
     facts.append(("Estimate", estimate or "unknown"))
