@@ -6,12 +6,10 @@ The tests depend on each other and run in this order.
 import json
 import os
 import subprocess
-from base64 import b64decode
 from collections import Counter
 from functools import partial
 
 import httpx
-import pandas as pd
 import pytest
 import sluice
 from support.charts.helm import HelmError
@@ -23,9 +21,10 @@ from support.kube.control_plane import programs
 from support.local.packages import REGION
 from support.stack.image_pod import KubectlError, kubectl
 from support.stack.installation import NAMESPACE, RUNS, Stack, connect_gateway
+from support.stack.loyalty import build_payments, deploy_loyalty, upload_payments
 from support.stack.packages import TRUTH, Shelf
 from support.stack.rollout import Deployment
-from support.stack.training import STORE, WEAK, Trainer, left_behind, versions
+from support.stack.training import WEAK, Trainer, left_behind, versions
 from support.stack.users import Plan, Users, request_of
 from support.streams.home import create_stream
 
@@ -327,56 +326,15 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
         kubectl("delete", "modeldeployment", "guarded", *where)
 
 
-def test_a_view_is_served_from_valkey_and_refilled_by_the_cronjob(stack, trainer, monkeypatch):
-    payments = pd.DataFrame({"customer": [one for one in range(200) for _ in range(one % 8)]})
-    payments["paid_at"] = "2024-01-01T12:00:00Z"
-    orders = pd.DataFrame({"customer": range(200), "at": "2024-02-01T12:00:00Z"})
-    orders["loyal"] = (orders.customer % 8 >= 4).astype(int)
-    view = {"name": "paid", "source": {"path": "s3://mlflow/raw/payments.csv"}, "time": "paid_at"}
-    project = {
-        "name": "loyalty",
-        "source": {"path": "orders.csv"},
-        "time": "at",
-        "views": [view | {"key": ["customer"], "aggregates": [{"name": "payments", "count": "*"}]}],
-        "schema": [
-            *({"name": name, "type": "integer"} for name in ("customer", "payments", "loyal")),
-            {"name": "at", "type": "timestamp"},
-        ],
-        "target": {"column": "loyal"},
-        "features": {"numeric": ["payments"]},
-        "split": {"method": "stratified", "holdout": 0.3},
-        "estimator": {"class": "sklearn.tree.DecisionTreeClassifier"},
-    }
-    (home := trainer.folder / "loyalty").mkdir()
-    orders.to_csv(home / "orders.csv", index=False)
-    (home / "sluice.yaml").write_text(json.dumps(project))
-
-    def upload(rows: pd.DataFrame) -> None:
-        with trainer.store() as store:
-            store.put_object(Bucket="mlflow", Key="raw/payments.csv", Body=rows.to_csv(index=False))
-
+def test_a_view_is_served_from_valkey_and_refilled_by_the_cronjob(stack, trainer) -> None:
     def predict() -> list[int] | None:
         rows = [{"customer": 1}, {"customer": 7}]
         return gateway.post("/v2/models/loyalty/infer", json=rows).json().get("predictions")
 
     with stack.timed("a model with a view"), connect_gateway(stack) as gateway:
-        upload(payments)
-        done = stack.sluice("train", "-f", str(home / "sluice.yaml"), "-n", NAMESPACE, "-o", "json")
-        assert done.returncode == 0, done.stderr[-4000:]
-        uri = json.loads(done.stdout)["model"]
-        spec = NIGHTLY["spec"] | {"model": {"uri": uri, "requirements": ["sluice"]}}
-        with trainer.store() as store:
-            keys = {name: b64decode(key).decode() for name, key in stack.secret(STORE).items()}
-            monkeypatch.setenv("AWS_ENDPOINT_URL", store.meta.endpoint_url)
-            monkeypatch.setenv("AWS_ACCESS_KEY_ID", keys["accesskey"])
-            monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", keys["secretkey"])
-            monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
-            done = stack.sluice("features", "fill", "--model", uri, "-n", NAMESPACE)
-        assert done.returncode == 0, done.stderr[-4000:]
-        stack.apply(NIGHTLY | {"metadata": {"name": "loyalty"}, "spec": spec})
-        Deployment(stack=stack, name="loyalty").await_phase("Healthy", uri)
+        deploy_loyalty(trainer)
         assert eventually(predict, within=60, every=0.5) == [0, 1]
-        upload(payments.replace({"customer": {1: 7, 7: 1}}))
+        upload_payments(trainer, build_payments().replace({"customer": {1: 7, 7: 1}}))
         stack.run_job("feature-fill")
         assert predict() == [1, 0]
         kubectl("delete", "modeldeployment", "loyalty", "-n", NAMESPACE)

@@ -1,4 +1,4 @@
-"""One high-risk model from a pull request to production, and then an audit and an erasure.
+"""One high-risk model from a pull request to production, and then the console, audit and erasure.
 
 The tests depend on each other and run in this order. They change the release's values and put its
 namespace under a policy, so no other file may follow this one.
@@ -8,17 +8,23 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from io import BytesIO
 from pathlib import Path
+from zipfile import ZipFile
 
 import httpx
 import pytest
+from sluice.services.ci.check import UNKNOWN_AUTHOR
+from support.console.client import ConsoleClient, Html
 from support.data.training_projects import write_tumour_project
 from support.eventually import eventually
+from support.stack.console import ACCOUNT, open_local_console, open_pod_console
 from support.stack.image_pod import kubectl
 from support.stack.installation import NAMESPACE, Object, Stack, connect_gateway
+from support.stack.loyalty import VIEW, deploy_loyalty
 from support.stack.rollout import BETTER, ERRORS, Deployment
 from support.stack.stages import HEAD, ROLES, STAGING, Stages
-from support.stack.training import WEAK, read_aliases
+from support.stack.training import WEAK, Trainer, read_aliases
 from support.stack.users import Plan, Users, request_of
 
 MODEL = "screening"
@@ -29,6 +35,8 @@ SHADOW = [{"mirror": {"percent": 100}}, {"analysis": {"gates": ["better"], "maxD
 PREVIEW = {"preview": {"testers": ["qa-team"]}}
 IN_STAGING, IN_PRODUCTION = ("-n", STAGING), ("-n", NAMESPACE)
 CHECKS = {"fairness": {"true_positive_rate": 0.2, "minimum_rows": 20}}
+SCREENS = f"/deployments/{NAMESPACE}/{MODEL}"
+CONSOLES = pytest.mark.parametrize("place", ["pod", "local"])
 pytestmark = pytest.mark.timeout(1500)
 
 
@@ -40,6 +48,7 @@ def deploy_old(stack: Stack, steps: list[Object], gates: list[Object], **model: 
         "gates": gates,
         "compatibility": {"accept": ["input/*"]},  # the users send every column
         "rollback": {"bake": "0s"},
+        "monitor": {"review": {"random": "0.2"}},
     }
     stack.apply(HEAD | {"kind": "ModelDeployment", "metadata": {"name": MODEL}, "spec": spec})
 
@@ -92,7 +101,7 @@ def stages(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S
 
 
 @pytest.fixture(scope="module")
-def production(stages: Stages) -> Deployment:
+def production(stages: Stages, trainer: Trainer) -> Deployment:
     """A weak model that serves in both stages, and predates their policies."""
     stack = stages.production
     with stack.timed("governance: two stages with a first model"):
@@ -103,10 +112,14 @@ def production(stages: Stages) -> Deployment:
         for name in ("sluice-ledger", "sluice-operator"):
             stack.await_rolled_out(f"deployment/{name}")
         stages.read("ci", "deploy", "--workspace", "old", *IN_STAGING)
+        # otherwise this revision could become stable first, and the next would need a shadow
+        kubectl("delete", "modeldeployment", MODEL, *IN_STAGING)
         deploy_old(stages.staging, SHADOW, [BETTER], setChampion=False)
         deploy_old(stack, [PREVIEW, *SHADOW], [ERRORS, BETTER])
         for one in (stages.staging, stack):
             Deployment(stack=one, name=MODEL).await_phase("Healthy", OLD)
+    with stack.timed("governance: a model with a view"):
+        deploy_loyalty(trainer)
     stages.govern(STAGING, namespaces=[STAGING], stage=STAGING, minimumClass="Low")
     soak = {"high": {"stage": {"name": STAGING, "minSoak": "1s"}}}
     stages.govern(
@@ -124,6 +137,15 @@ def logins(stages: Stages) -> dict[str, Path]:
 def gateway(stack: Stack) -> Iterator[httpx.Client]:
     with connect_gateway(stack) as client:
         yield client
+
+
+@pytest.fixture(scope="module")
+def consoles(stages: Stages, production: Deployment) -> Iterator[dict[str, ConsoleClient]]:
+    with (
+        open_pod_console(production.stack) as pod,
+        open_local_console(production.stack, stages.folder / "console.log") as local,
+    ):
+        yield {"pod": pod, "local": local}
 
 
 def test_a_pull_request_is_compared_with_the_model_in_production(stages, production) -> None:
@@ -148,6 +170,24 @@ def test_the_merged_model_passes_staging_and_the_operator_signs_the_result(stage
         words = ("stage", "promote", MODEL, *IN_STAGING, "--to-namespace", NAMESPACE)
         promoted = eventually(lambda: stages.read(*words), within=120, every=1.0)
     assert (promoted["digest"], promoted["statement"]["result"]) == (done["digest"], "Passed")
+
+
+@CONSOLES
+def test_the_console_compares_the_waiting_model_with_the_stable_one(production, consoles, place):
+    await_unmet(production, "OwnerApproval", "ValidatorApproval", "TesterApproval", "TwoPeople")
+    overview = consoles[place].read("/")
+    assert overview["user"].endswith({"pod": ACCOUNT, "local": "admin"}[place])
+    assert MODEL in overview["needs-you"]
+
+    def read_packages() -> Html:
+        page = consoles[place].read(f"{SCREENS}/approval")
+        assert "package-1" not in page, page["package-1"]
+        return page
+
+    page = eventually(read_packages, within=60, every=1.0)
+    assert "scores better" in page["tally"]  # the stable model's metrics are only in its package
+    assert "side" in page["protected-1"]
+    assert ("approve-owner" in page) == (place == "local")
 
 
 def test_no_server_starts_until_two_people_have_approved(stages, production, logins) -> None:
@@ -208,11 +248,71 @@ def test_an_auditor_traces_a_request_and_exports_the_dossier(stages, production,
         assert find_model(audit("at", "now"))["decisions"] == listed["decisions"]
         trace = eventually(lambda: audit("request", "traced"), within=60, every=1.0)
         (model,) = trace["predictions"][0]["deployment"]["models"]
-        assert (model["training"]["trainers"], trace["gaps"]) == (["admin"], [])
+        assert (model["training"]["trainers"], trace["gaps"]) == ([UNKNOWN_AUTHOR], [])
         dossier = audit("export", MODEL, "--to", "dossier")
     assert (dossier["digest"], dossier["verified"]) == (stable["digest"], True)
     page = (stages.folder / "dossier" / "dossier.html").read_text()
     assert [name for name in (*PEOPLE, STAGING) if name not in page] == []
+
+
+def test_the_monitor_follows_the_new_model(stack) -> None:
+    def check() -> bool:
+        status = stack.get("modelmonitor", MODEL)["status"]
+        assert status.get("uri") == NEW, status
+        assert status.get("inputs"), status
+        return True
+
+    users = Users(stack=stack, plan=PLAN)
+    with stack.timed("governance: monitor"):
+        users.start()
+        eventually(check, within=120, every=1.0)
+        users.stop()
+
+
+@CONSOLES
+def test_the_console_shows_the_release(production, consoles, place) -> None:
+    client = consoles[place]
+    assert "Healthy" in client.read("/")[f"deployment-{NAMESPACE}.{MODEL}"]
+    rollout = client.read(SCREENS)
+    assert "Promoted" in rollout["attempt-2"]
+    history = client.read(f"{SCREENS}/history")
+    assert [history[key] for key in ("no-log", "no-registry") if key in history] == []
+    assert "was stable for" in history["served"]
+    assert "roc_auc" in history["choose-metric"]
+    assert [name for name in PEOPLE if name not in history["activities"]] == []
+    monitor = client.read(f"{SCREENS}/monitor")
+    assert NEW in monitor["facts"]
+    assert "radius" in monitor["inputs"]
+
+
+@CONSOLES
+def test_the_console_answers_an_auditor(production, consoles, place) -> None:
+    client = consoles[place]
+    assert "owner@example.com" in client.read("/audit")["answer"]
+    trace = client.read("/audit?question=request&id=traced")
+    assert "validator@example.com" in trace["answer"]
+    download = client.submit(client.read(f"{SCREENS}/history"), "dossier")
+    assert download.headers["content-type"] == "application/zip", Html(download)["content"]
+    with ZipFile(BytesIO(download.content)) as archive:
+        (name,) = (one for one in archive.namelist() if one.endswith("dossier.html"))
+        dossier = archive.read(name).decode()
+    expected = (*PEOPLE, production.status()["stable"]["digest"])
+    assert [text for text in expected if text not in dossier] == []
+
+
+@CONSOLES
+def test_a_reviewer_labels_a_row_in_the_console(consoles, place) -> None:
+    page = consoles[place].read(f"{SCREENS}/review")
+    assert "inputs" in page, page["content"]
+    saved = Html(consoles[place].submit(page, "label", label="1"))
+    assert "1 by you" in saved["progress"]
+
+
+@CONSOLES
+def test_the_console_reads_the_online_store(consoles, place) -> None:
+    views = consoles[place].read("/features")["views"]
+    assert f"{VIEW} Filled" in views
+    assert "Keys 175" in views
 
 
 def test_an_erased_user_cannot_be_traced_and_the_log_still_verifies(stack, stages) -> None:
