@@ -6,7 +6,7 @@ from typing import Final
 from PIL import Image
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-HEIGHTS: Final = {"overview": 1000, "rollout": 1300, "approval": 900, "monitor": 900}
+HEIGHTS: Final = {"overview": 1000, "rollout": 1490, "approval": 790, "monitor": 930}
 """How many pixels of each screenshot the docs show."""
 
 

@@ -122,6 +122,16 @@ def test_a_revocation_changes_the_present_answer_but_not_the_past(site):
     assert (last["kind"], last["model"]) == ("UnapprovedStable", "churn/2")
 
 
+def test_an_unapproved_stable_model_without_a_digest_is_named(tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice").wants("1").until(Phase.HEALTHY)
+    laptop.home.objects.put(GOVERNANCE_POLICY, policy_body(classes={}))
+    laptop.run(5)
+    (found,) = ask(tmp_path, "exceptions")["exceptions"]
+    assert (found["kind"], found["model"]) == ("UnapprovedStable", "churn/1")
+    assert "Signature" in found["reason"]
+    assert "`" not in found["reason"]
+
+
 def test_every_kind_of_exception_is_listed_once(site):
     laptop = continue_at(site).deploy("3")
     laptop.decide("3", RESPONDER, None, "Override", expires="2026-01-01T04:00:00Z", reason="Outage")

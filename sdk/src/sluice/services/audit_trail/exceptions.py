@@ -15,7 +15,8 @@ from sluice.services.audit_trail.trail import AuditTrail
 
 _WAIVERS: Final = frozenset({ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, ActionVerb.PROMOTE})
 """`Promote` can also end a pause after an inconclusive analysis."""
-_COMMAND: Final = re.compile(r" from `[^`]*`")
+_COMMAND: Final = re.compile(r" from `[^`]*`|; [^;:`]*`[^`]*`[^;]*")
+"""The advice in an unmet requirement, which no longer applies when the log is read."""
 _UNAPPROVED: Final = frozenset({"Unapproved", "Lapsed"})
 _RANKS: Final = {one.value: one.rank for one in RiskClass}
 
@@ -59,10 +60,17 @@ def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
         stable = entry.data.get("stable") or {}
         state = stable.get("digest", ""), stable.get("state")
         if state[1] in _UNAPPROVED and state != last:
-            model = history.find_model(state[0]) if state[0] else None
+            model = history.find_model(state[0]) if state[0] else _find_stable(history, entry)
             reason = _COMMAND.sub("", stable.get("message", ""))
             yield _build(entry, "UnapprovedStable", model or {}, reason)
         last = last if state[1] == "Unknown" else state
+
+
+def _find_stable(history: DeploymentHistory, entry: AuditEntry) -> Mapping[str, Any] | None:
+    """Return the revision that was stable at an entry's time, for an entry without a digest."""
+    earlier = [one for one in history.select(AuditKind.TRAFFIC) if one.time <= entry.time]
+    revisions = earlier[-1].data.get("revisions", ()) if earlier else ()
+    return next((one for one in revisions if one["role"] in {"stable", "first"}), None)
 
 
 def _list_ungoverned(history: DeploymentHistory) -> Iterator[RecordedException]:

@@ -195,6 +195,9 @@ def _describe_performance(given: Material) -> Section:
     rows = [
         (name, _format_value(v), _format_value(baseline.get(name))) for name, v in metrics.items()
     ]
+    protected = evaluation.get("protected") or ()
+    shown = {one["column"] for one in protected}
+    slices = [one for one in evaluation.get("slices", ()) if one["column"] not in shown]
     size = f" on {evaluation['rows']:,} hold-out rows" if "rows" in evaluation else ""
     size += ", before the model was refitted on all rows" if evaluation.get("refit") else ""
     return Section(
@@ -202,12 +205,12 @@ def _describe_performance(given: Material) -> Section:
         title="Performance and limitations",
         tables=(
             Table(f"Metrics{size}", rows, ("metric", "model", "constant baseline")),
-            *_list_groups("protected column", evaluation.get("protected", ())),
-            *_list_groups("column", evaluation.get("slices", ())),
+            *_list_groups("protected column", protected),
+            *_list_groups("column", slices),
         ),
         gaps=_select(
             ("No evaluation of this model is available.", not rows),
-            ("Performance was not measured by protected group.", not evaluation.get("protected")),
+            ("Performance was not measured by protected group.", not protected),
         ),
         outside=("Foreseeable unintended outcomes, and risks to health, safety and rights.",),
     )
