@@ -102,7 +102,9 @@ def test_an_old_record_without_a_baseline_is_read_and_shown(poor):
     old = Evaluation.model_validate(record)
     assert old.accepted
     assert old.warnings == ()
-    assert tabulate_metrics(poor)[0][-1] not in html_report(old, "title") + markdown_verdict(old)
+    body = html_report(old, "title").partition("<body>")[2]
+    assert "roc_auc" in body
+    assert tabulate_metrics(poor)[0][-1] not in body + markdown_verdict(old)
 
 
 def test_a_class_without_rows_shows_dashes_instead_of_rates(poor):

@@ -3,6 +3,7 @@
 import sqlite3
 import threading
 from contextlib import closing
+from datetime import UTC, datetime, timedelta
 from itertools import count
 
 import pytest
@@ -270,5 +271,8 @@ def test_deleting_a_revocation_does_not_revive_a_sign_off_without_a_policy(lapto
     revocation = laptop.decide("2", TESTER, "Tester", "Revoke")
     laptop.run(1).home.objects.delete(MODEL_APPROVAL, NAMESPACE, name_of(revocation))
     assert not laptop.run(30).status.weight
+    # The log has no resource versions, so its refusal overrides approvals of the same second.
+    revoked_at = datetime.fromisoformat(revocation["metadata"]["creationTimestamp"])
+    eventually(lambda: datetime.now(UTC) >= revoked_at + timedelta(seconds=1))
     laptop.decide("2", TESTER, "Tester")
     assert laptop.run(30).status.weight == 20
