@@ -53,6 +53,7 @@ ELSEWHERE = (
     Elsewhere(
         pattern=r"^sluice (open|ask|doctor .*--wait) ", why="needs Pods that run: make stack"
     ),
+    Elsewhere(pattern=r"^sluice console ", why="runs until it is stopped: tests/browser"),
     Elsewhere(pattern=r"^curl ", why="needs a Pod that answers: make stack"),
     Elsewhere(
         pattern=r"^sluice train ",
