@@ -86,7 +86,15 @@ class MlServerBackend:
             return False
 
     async def _post(self, path: str) -> Answer:
-        return await self.ask(Request(method="POST", path=path, headers={}, body=b""))
+        """Use a new connection, because the server may be closing an idle one."""
+        try:
+            async with (
+                aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=120)) as client,
+                client.post(f"{self._url}{path}", data=b"") as answer,
+            ):
+                return Answer(status=answer.status, body=await answer.read(), headers={})
+        except (aiohttp.ClientError, TimeoutError) as error:
+            raise LoadError(f"MLServer did not respond to {path}: {error!r}") from error
 
     def _session(self) -> aiohttp.ClientSession:
         """The session is created in the event loop that uses it."""
