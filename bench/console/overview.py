@@ -8,20 +8,17 @@ import argparse
 import importlib
 import json
 import logging
-import os
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any
 from uuid import uuid4
 
-import httpx
+from console_process import read_cpu, run_console
 from sluice.services.cluster.installation import log_in
 from sluice.services.target import Target
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of
@@ -112,7 +109,7 @@ def fill(bodies: Sequence[Object], namespaces: Sequence[str], store: Store) -> l
 
 
 def write_file(api: FolderApiServer, kind: Kind, body: Object, namespace: str, name: str) -> Object:
-    """Write an object's file directly, because `create` reads every other object."""
+    """Write an object's file directly, with its status."""
     metadata = {"namespace": namespace, "name": name, "uid": str(uuid4())}
     metadata = body["metadata"] | metadata | {"resourceVersion": "1", "generation": 1}
     observed = {"observedGeneration": 1} if kind == MODEL_DEPLOYMENT else {}
@@ -169,28 +166,6 @@ def measure(stored: Sequence[Object], options: list[str], servers: list[int]) ->
         "first_cpu_seconds": sum(cpus[0]),
         "object_bytes": len(json.dumps(stored)) // len(stored),
     }
-
-
-@contextmanager
-def run_console(options: list[str]) -> Iterator[tuple[httpx.Client, int]]:
-    """Start `sluice console`, and yield a client that is logged in, and the process ID."""
-    command = [str(Path(sys.executable).with_name("sluice")), "console", "--port", "0", *options]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        try:
-            assert process.stdout is not None
-            address = process.stdout.readline().decode().strip()
-            base = address.partition("/?")[0]
-            with httpx.Client(base_url=base, timeout=60, trust_env=False) as client:
-                client.get(address)
-                yield client, process.pid
-        finally:
-            process.terminate()
-
-
-def read_cpu(pid: int) -> float:
-    """Return the CPU seconds that a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 if __name__ == "__main__":

@@ -8,8 +8,6 @@ console is a new process, so its first request finds nothing cached.
 import argparse
 import importlib
 import json
-import os
-import subprocess
 import sys
 import tempfile
 import time
@@ -20,6 +18,7 @@ from statistics import median
 from typing import Any
 
 import httpx
+from console_process import read_cpu, run_console
 from sluice_core.types import Observation
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_operator.controller import journal
@@ -120,20 +119,10 @@ def record(laptop: Any, polls: int) -> dict[str, Any]:
 
 def measure(home: Path) -> dict[str, float]:
     """Start `sluice console`, and time several requests for the screen."""
-    program = Path(sys.executable).with_name("sluice")
-    command = [str(program), "console", "--port", "0", "--home", str(home)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        try:
-            assert process.stdout is not None
-            address = process.stdout.readline().decode().strip()
-            base = address.partition("/?")[0]
-            with httpx.Client(base_url=base, timeout=60, trust_env=False) as client:
-                client.get(address)
-                times = [request(client, rollouts.ADDRESS, process.pid) for _ in range(REQUESTS)]
-                page = times[-1][2]
-                assert page.count("Evidence of harm") == len(GATES), "the screen is incomplete"
-        finally:
-            process.terminate()
+    with run_console(["--home", str(home)]) as (client, pid):
+        times = [request(client, rollouts.ADDRESS, pid) for _ in range(REQUESTS)]
+    page = times[-1][2]
+    assert page.count("Evidence of harm") == len(GATES), "the screen is incomplete"
     return {
         "first_seconds": times[0][0],
         "first_cpu_seconds": times[0][1],
@@ -149,12 +138,6 @@ def request(client: httpx.Client, address: str, pid: int) -> tuple[float, float,
     began, cpu = time.perf_counter(), read_cpu(pid)
     text = client.get(address).raise_for_status().text
     return time.perf_counter() - began, read_cpu(pid) - cpu, text
-
-
-def read_cpu(pid: int) -> float:
-    """Return the CPU seconds that a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 if __name__ == "__main__":
