@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from sluice_components.environment import digest_json
-from sluice_components.errors import DataError, SourceError, StoreUnavailableError
+from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.snapshot import SnapshotFolder
 from sluice_components.ingest.source_kind import list_source
 from sluice_components.project.source import Source
@@ -97,7 +97,7 @@ def watch_files(base: Path | str, source: Source) -> Iterator[list[TableFile]]:
     """Yield a source's files, and require them to stay unchanged until the block ends.
 
     Raises:
-        SourceError: A file was changed, added or removed. This overrides other data errors.
+        SourceError: A file was changed, added or removed. This overrides other errors.
     """
     files = open_files(base, source)
     with _watch(files, partial(open_files, base, source)):
@@ -110,7 +110,7 @@ def _watch(files: list[TableFile], list_again: Callable[[], list[TableFile]]) ->
         yield
     except StoreUnavailableError:
         raise
-    except DataError:
+    except Exception:  # readers make several passes, and fail in any way if those disagree
         _require_same_files(files, list_again())
         raise
     _require_same_files(files, list_again())

@@ -70,6 +70,22 @@ def test_file_that_changes_between_batches_is_rejected(tmp_path):
         list(found)
 
 
+def test_change_of_a_file_explains_any_failure_of_its_reader(tmp_path):
+    (tmp_path / "t.csv").write_text("a\n1\n")
+    source = open_source(tmp_path, Source(path="t.csv"))
+
+    def read(text):
+        with source.watch():
+            if text:
+                (tmp_path / "t.csv").write_text(text)
+            raise RuntimeError("two passes found different rows")
+
+    with pytest.raises(RuntimeError):
+        read("")
+    with raises(SourceError, "SourceChanged", "t.csv"):
+        read("a\n1\n2\n")
+
+
 def write_partitions(folder, *tables):
     for day, table in enumerate(tables):
         (folder / f"day={day}").mkdir()
