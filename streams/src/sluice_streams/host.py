@@ -1,5 +1,6 @@
 """Runs the workers that `spec.stream` requires, and restarts them when it changes."""
 
+import faulthandler
 import gc
 import threading
 import time
@@ -26,6 +27,8 @@ from sluice_streams.worker import (
 POLL_SECONDS = 0.5
 STOP_SECONDS = 20.0
 """Shorter than a Pod's grace period. A worker that is cut off loses nothing, as after a kill."""
+FROZEN_SECONDS = 60.0
+"""How long one pass may take, including the request for the ModelDeployment and `STOP_SECONDS`."""
 
 
 class Host(Collector):
@@ -42,12 +45,18 @@ class Host(Collector):
         self._running: dict[WorkerStatus, threading.Thread] = {}
 
     def run(self, stop: threading.Event) -> None:
-        """Follow the ModelDeployment until `stop` is set."""
+        """Follow the ModelDeployment until `stop` is set.
+
+        If a pass never ends, the process logs the stack of each thread and exits, to be restarted.
+        librdkafka can deadlock while a client is destroyed, or in a call that holds the GIL.
+        """
         while not stop.is_set():
+            faulthandler.dump_traceback_later(FROZEN_SECONDS, exit=True)  # needs no GIL
             self.reconcile()
             # An httpx response is a reference cycle of few objects that holds a whole batch.
             gc.collect()
             stop.wait(POLL_SECONDS)
+        faulthandler.cancel_dump_traceback_later()
         self.stop_workers()
 
     def reconcile(self) -> None:

@@ -1,6 +1,8 @@
 """The stream process follows its ModelDeployment and reports the state of its workers."""
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,21 @@ from sluice_streams.settings import Settings, load_settings
 from sluice_streams.status_server import build_response
 from sluice_streams.worker import NOTICE_SECONDS, Context, WorkerStatus
 from support.eventually import eventually
+
+FREEZE = """
+import ctypes, sys, threading
+from sluice_streams import host
+from sluice_streams.deployment import DeploymentWatch, open_source
+from sluice_streams.settings import Settings
+
+def hold_the_gil(*_):
+    ctypes.PyDLL(None).sleep(600)
+
+host.FROZEN_SECONDS = 3.0
+settings = Settings(stream_deployment="fraud", stream_home=sys.argv[1])
+watch = DeploymentWatch(open_source(settings))
+host.Host(settings, watch, lambda _: {"labels": hold_the_gil}).run(threading.Event())
+"""
 
 
 def write_object(home: Path, text: str) -> None:
@@ -118,3 +135,11 @@ def test_settings_ignore_client_variables_and_reject_a_misspelling() -> None:
     assert load_settings(given).stream_deployment == "fraud"
     with pytest.raises(SpecError, match="did you mean SLUICE_STREAM_PORT"):
         load_settings(given | {"SLUICE_STREAM_PROT": "1"})
+
+
+@pytest.mark.integration
+def test_a_frozen_process_logs_where_it_is_blocked_and_exits(tmp_path: Path) -> None:
+    write_stream(tmp_path, "labels")
+    command = [sys.executable, "-c", FREEZE, tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert (done.returncode, "in hold_the_gil" in done.stderr) == (1, True), done.stderr
