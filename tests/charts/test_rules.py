@@ -222,7 +222,7 @@ def mirrored() -> str:
     more = ("seldon.serverConfig.install=true", newer, f"prometheus.{ALERTMANAGER}")
     store = ("valkey.enabled=true", 'seldon.featureStore.existingSecret="sluice-valkey"')
     objects = rendered(profile("kind", mirror, *more, *store))
-    return yaml.safe_dump_all(objects, width=1_000_000)
+    return yaml.dump_all(objects, Dumper=yaml.CSafeDumper, width=1_000_000)
 
 
 @pytest.mark.parametrize("chart", [part for part in PARTS if part != "grafana-dashboards"])
@@ -233,7 +233,7 @@ def test_a_private_registry_is_configured_once_for_all_images(chart: str, mirror
     known = set(images(values, version))
     assert known
     for image in known:
-        found = re.findall(rf"([^\s\"'=,]*){re.escape(image)}(?![\w.-])", mirrored)
+        found = re.findall(rf"(?<![^\s\"'=,])([^\s\"'=,]*){re.escape(image)}(?![\w.-])", mirrored)
         assert set(found) == {f"{MIRROR}/"}, image
 
 

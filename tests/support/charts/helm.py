@@ -1,6 +1,8 @@
 """Render our charts with the real helm, and install them when a test requests it."""
 
 import os
+import pickle
+import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -143,7 +145,14 @@ def _render(values: ChartValues, namespace: str, release: str) -> tuple[Object, 
         *("--namespace", namespace, "--kube-version", kubernetes_version()),
         *values.options,
     )
-    return tuple(one for one in yaml.load_all(text, Loader=yaml.CSafeLoader) if one)
+    documents = re.split(r"^---$", text, flags=re.MULTILINE)
+    return tuple(filter(None, (pickle.loads(_parse(one)) for one in documents)))
+
+
+@cache
+def _parse(document: str) -> bytes:
+    """Most objects are the same in many renderings. Each gets its own copy, to modify."""
+    return pickle.dumps(yaml.load(document, Loader=yaml.CSafeLoader))
 
 
 def named(objects: Sequence[Object], kind: str, name: str) -> Object:

@@ -111,7 +111,7 @@ class ControlPlane:
         # threads
         self._forker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="control-plane")
         self._processes: dict[str, Process] = {}
-        self._forgotten_lines = 0
+        self._forgotten_bytes = 0
         self._write()
 
     @classmethod
@@ -232,9 +232,7 @@ class ControlPlane:
     def requests(self, user: str = "") -> Iterator[Request]:
         """Every request so far, in order; of one user if given. A watch counts when it begins."""
         seen = set()
-        for line in self._read_audit_log()[self._forgotten_lines :]:
-            if not line.endswith("\n"):
-                return  # the API server is still writing this line
+        for line in self._read_audit_log().splitlines():
             event = json.loads(line)
             request = _request(event)
             if event["auditID"] not in seen and user in {"", request.user}:
@@ -243,10 +241,14 @@ class ControlPlane:
 
     def forget_requests(self) -> None:
         """Leave the requests made so far out of `requests`."""
-        self._forgotten_lines = len(self._read_audit_log())
+        self._forgotten_bytes += len(self._read_audit_log())
 
-    def _read_audit_log(self) -> list[str]:
-        return (self.folder / "audit.log").read_text(encoding="utf-8").splitlines(keepends=True)
+    def _read_audit_log(self) -> bytes:
+        """Return the new lines, except one that the API server is still writing."""
+        with (self.folder / "audit.log").open("rb") as log:
+            log.seek(self._forgotten_bytes)
+            text = log.read()
+        return text[: text.rfind(b"\n") + 1]
 
     def _context(self, user: Path) -> ssl.SSLContext:
         context = ssl.create_default_context(cadata=self._authority.certificate.decode())
