@@ -36,7 +36,9 @@ fleet, planes, spaces, kinds = (
     )
 )
 Store = Callable[[Kind, Object, str, str], Object]
-LIMIT_SECONDS = 1.0
+LIMIT_SECONDS, DELAY_SECONDS = 1.0, 3.0
+TICK_SECONDS = 0.2
+"""How late the page's script can start a refresh."""
 NAMESPACES, ATTEMPTS, REQUESTS = 20, 10, 7
 GATES = [
     {"name": "errors", "metric": "ErrorRate", "margin": "2"},
@@ -72,6 +74,14 @@ def main() -> int:
             f" most {LIMIT_SECONDS:g} s; {row['cpu_seconds']:.2f} CPU s; the first request takes"
             f" {row['first_seconds']:.2f} s and {row['first_cpu_seconds']:.2f} CPU s",
             "holds": row["seconds"] <= LIMIT_SECONDS,
+        }
+        for row in rows
+    ] + [
+        {
+            "claim": f"overview of {size:,} deployments {row['place']}: a change shows after up to"
+            f" {row['delay_seconds']:.1f} s, at most {DELAY_SECONDS:g} s; a refresh takes"
+            f" {row['refresh_seconds']:.2f} s and {row['refresh_cpu_seconds']:.2f} CPU s",
+            "holds": row["delay_seconds"] <= DELAY_SECONDS,
         }
         for row in rows
     ]
@@ -149,19 +159,24 @@ def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
 
 
 def measure(stored: Sequence[Object], options: list[str], servers: list[int]) -> dict[str, Any]:
-    """Request the overview several times, and return the first and the median times."""
+    """Load the overview several times and then refresh it. Return the first and median times."""
     walls, cpus = [], []
     with run_console(options) as (client, pid):
-        for _ in range(REQUESTS):
+        for headers in [{}] * REQUESTS + [{"sluice-refresh": "1"}] * REQUESTS:
             before, began = [read_cpu(one) for one in (pid, *servers)], time.perf_counter()
-            page = client.get("/").raise_for_status().text
+            page = client.get("/", headers=headers).raise_for_status().text
             walls.append(time.perf_counter() - began)
             cpus.append([read_cpu(p) - b for p, b in zip((pid, *servers), before, strict=True)])
             assert f">{len(stored):,}</span>" in page, "the overview is incomplete"
+    interval = float(page.partition('data-refresh="')[2].partition('"')[0])
+    loads, refreshes = slice(1, REQUESTS), slice(REQUESTS, None)
     return {
-        "seconds": median(walls[1:]),
-        "cpu_seconds": median(map(sum, cpus[1:])),
-        "console_cpu_seconds": median(one[0] for one in cpus[1:]),
+        "seconds": median(walls[loads]),
+        "cpu_seconds": median(map(sum, cpus[loads])),
+        "console_cpu_seconds": median(one[0] for one in cpus[loads]),
+        "refresh_seconds": median(walls[refreshes]),
+        "refresh_cpu_seconds": median(map(sum, cpus[refreshes])),
+        "delay_seconds": interval + TICK_SECONDS + median(walls[refreshes]),
         "first_seconds": walls[0],
         "first_cpu_seconds": sum(cpus[0]),
         "object_bytes": len(json.dumps(stored)) // len(stored),

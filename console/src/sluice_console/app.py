@@ -8,6 +8,7 @@ from typing import Final
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.kept_lists import KeptLists
 from sluice_ui.environment import read_stylesheet
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
@@ -29,6 +30,7 @@ def create_app(
     """Return the console as an ASGI application, with all screens unless `routers` is given."""
     app = FastAPI(openapi_url=None, redirect_slashes=False)
     app.state.login, app.state.links = login, links or Links()
+    app.state.lists = KeptLists()
     app.get("/static/{name}")(_serve_asset)
     for router in routers or ROUTERS:
         app.include_router(router)

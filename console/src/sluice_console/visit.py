@@ -61,7 +61,7 @@ class Visit:
         self, template: str, *, status: HTTPStatus = HTTPStatus.OK, **context: Any
     ) -> Response:
         """Render a page, with the notice that a previous action left."""
-        is_refresh = "sluice-refresh" in self.request.headers
+        is_refresh = _is_refresh(self.request)
         stored = "" if is_refresh else self.request.cookies.get(self._name_cookie("notice"), "")
         tone, _, text = unquote(stored).partition(" ")
         notice = (tone, text) if tone in {"good", "bad", "warn", "plain"} else None
@@ -104,6 +104,7 @@ async def open_visit(request: Request) -> Visit:
     """
     login: Login = request.app.state.login
     access = await run_in_threadpool(login.identify, request)
+    access.share_lists(request.app.state.lists, is_refresh=_is_refresh(request))
     token = request.cookies.get(f"{login.cookie_prefix}csrf") or secrets.token_urlsafe(24)
     form = await _read_form(request) if request.method == "POST" else {}
     if request.method == "POST" and not is_equal(form.pop("csrf", ""), token):
@@ -112,6 +113,10 @@ async def open_visit(request: Request) -> Visit:
             "The form has expired, so nothing was changed. Reload the page and try again.",
         )
     return Visit(request=request, login=login, access=access, csrf_token=token, form=form)
+
+
+def _is_refresh(request: Request) -> bool:
+    return "sluice-refresh" in request.headers
 
 
 async def _read_form(request: Request) -> dict[str, str]:

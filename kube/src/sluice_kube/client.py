@@ -53,6 +53,8 @@ TUNNEL_PROTOCOL = "v4.channel.k8s.io"
 UNKNOWN_OUTCOME = "the request may or may not have taken effect"
 NO_OBJECT = "1"
 """A resourceVersion that no object has: etcd starts at revision 1, so the first write is 2."""
+_WHOLE_WATCH_SECONDS = 0.95, 3.0
+"""A one-second watch that ends sooner or later has lost its connection, or has fallen behind."""
 ACCESS_REVIEW = Kind(
     group="authorization.k8s.io",
     version="v1",
@@ -141,6 +143,33 @@ class KubernetesClient:
         answer = self._send("GET", request, query=query)
         items = (self._object(kind, item) for item in answer["items"])
         return ObjectList(items, version=int(answer["metadata"]["resourceVersion"]))
+
+    def update_list(self, kind: Kind, namespace: str, earlier: ObjectList) -> ObjectList | None:
+        """Return a list with the changes since then, or None if the objects must be listed again.
+
+        This watches for one second, the shortest time that the API server offers.
+        """
+        request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
+        query = {"watch": "true", "resourceVersion": str(earlier.version), "timeoutSeconds": "1"}
+        objects = {(namespace_of(one), name_of(one)): one for one in earlier}
+        version, began = earlier.version, time.monotonic()
+        for line in self._stream(request, query, {}):
+            try:
+                event = orjson.loads(line)
+            except ValueError:  # the connection closed in the middle of an event
+                return None
+            if event["type"] == "ERROR":
+                return None
+            body = self._object(kind, event["object"])
+            key, version = (namespace_of(body), name_of(body)), body["metadata"]["resourceVersion"]
+            if event["type"] == "DELETED":
+                objects.pop(key, None)
+            else:
+                objects[key] = body
+        shortest, longest = _WHOLE_WATCH_SECONDS
+        if not shortest <= time.monotonic() - began <= longest:
+            return None
+        return ObjectList((objects[key] for key in sorted(objects)), version=int(version))
 
     def list_metadata(self, kind: Kind, namespace: str = "") -> Sequence[Object]:
         """Return only the `metadata` of all objects of a kind."""

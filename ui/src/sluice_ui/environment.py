@@ -27,6 +27,7 @@ def load_environment(*packages: str) -> Environment:
         "number": formats.format_number,
         "evidence": formats.format_evidence,
         "percent": formats.format_percent,
+        "upper_first": formats.capitalize,
         "prose": formats.format_prose,
     }
     environment.globals["read_stylesheet"] = read_stylesheet

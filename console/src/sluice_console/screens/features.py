@@ -1,5 +1,6 @@
 """The feature views and streams of a namespace."""
 
+from functools import partial
 from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
@@ -7,6 +8,7 @@ from sluice.services.access import LIST_DEPLOYMENTS
 
 from sluice_console.paging import select_page
 from sluice_console.problems import Problem
+from sluice_console.rendering import build_link
 from sluice_console.visit import CurrentVisit
 
 router = APIRouter()
@@ -39,6 +41,6 @@ def show_features(
         streams=streams,
         first=(shown.number - 1) * PAGE_SIZE,
         last=shown.number * PAGE_SIZE,
-        page=shown.number,
-        pages=shown.last,
+        shown=shown,
+        vary=partial(build_link, "features", namespace=namespace),
     )

@@ -1,5 +1,6 @@
 """The list of incidents, and one incident with its actions."""
 
+from functools import partial
 from http import HTTPStatus
 from typing import Annotated, Final, Literal
 
@@ -41,13 +42,15 @@ def list_incidents(
         visit.require(incidents.LIST_INCIDENTS, namespace)
     found = incidents.search_incidents(visit.access, namespace, deployment.strip(), state)
     shown = select_page(found.rows, page, PAGE_SIZE)
+    filters = {"namespace": namespace, "deployment": deployment, "state": state}
     return visit.render(
         "console/incidents.html",
         found=found,
         rows=shown.items,
-        filters={"namespace": namespace, "deployment": deployment, "state": state},
-        page=shown.number,
-        pages=shown.last,
+        filters=filters,
+        shown=shown,
+        vary=partial(build_link, "incidents", **filters),
+        target=visit.access.select(namespace or visit.access.namespaces[0]),
         **HELPERS,
     )
 

@@ -5,12 +5,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from typing import Final
+from typing import Final, TypeVar
 
 from sluice_core.errors import SpecError
 from sluice_core.user import find_user
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, NotFoundError, UnavailableError
+from sluice_kube.interface import ObjectList
 from sluice_kube.kubeconfig import read_kubeconfig
 from sluice_kube.resources import MODEL_DEPLOYMENT, NAMESPACE, Kind, Object, name_of, namespace_of
 from sluice_operator.laptop.home import NAMESPACE as LOCAL_NAMESPACE
@@ -18,11 +19,13 @@ from sluice_operator.laptop.home import NAMESPACE as LOCAL_NAMESPACE
 from sluice.services.cluster.installation import check_namespace, log_in
 from sluice.services.environment import PROXY_BYPASS
 from sluice.services.home import open_home
+from sluice.services.kept_lists import KeptLists
 from sluice.services.namespace_finder import NamespaceFinder
 from sluice.services.target import Session, Target
 
 _NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?")
 _OTHER_NAMESPACE: Final = " To open another namespace, add `?namespace=NAME` to the address."
+_Objects = TypeVar("_Objects", bound=Sequence[Object])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +77,11 @@ class Access:
         self._target = target
         self._rights: dict[tuple[str, Kind, str, str, str], bool] = {}
         self._lists: dict[tuple[Kind, str], dict[str, list[Object] | None]] = {}
+        self._kept, self._is_refresh = KeptLists(), False
+
+    def share_lists(self, kept: KeptLists, *, is_refresh: bool) -> None:
+        """Keep long lists for later requests. A refresh reads only their changes."""
+        self._kept, self._is_refresh = kept, is_refresh
 
     @property
     def is_cluster(self) -> bool:
@@ -97,8 +105,9 @@ class Access:
         if found == [""]:
             listed: Sequence[Object] | None = self._lists.get((MODEL_DEPLOYMENT, ""), {}).get("")
             if listed is None:
-                listed = self._list(self._session.api.list_metadata, MODEL_DEPLOYMENT, "") or ()
-            found = sorted(set(map(namespace_of, listed)))
+                fetch = self._session.api.list_metadata
+                listed = self._select_served(MODEL_DEPLOYMENT, _list(fetch, MODEL_DEPLOYMENT, ""))
+            found = sorted(set(map(namespace_of, listed or ())))
         return tuple(found) or (self._session.namespace,)
 
     def authenticate(self) -> str:
@@ -217,7 +226,8 @@ class Access:
             self.select(namespace)
         session = self._session
         scopes = [namespace] if namespace else self._find_scopes(kind) or [session.namespace]
-        lists = {scope: self._list(session.api.list, kind, scope) for scope in scopes}
+        found = self._fetch_lists(kind, scopes)
+        lists = {scope: self._select_served(kind, found.get(scope)) for scope in scopes}
         if all(one is None for one in lists.values()) and kind.namespaced:
             where = namespace or (scopes[0] if len(scopes) == 1 else session.namespace)
             if not any(self._may("list", MODEL_DEPLOYMENT, scope) for scope in scopes):
@@ -229,17 +239,30 @@ class Access:
         self._lists[kind, namespace] = lists
         return lists
 
-    def _list(
-        self, fetch: Callable[[Kind, str], Sequence[Object]], kind: Kind, scope: str
-    ) -> list[Object] | None:
-        """Return the objects in served namespaces, or None if RBAC forbids the request."""
-        try:
-            found = fetch(kind, scope)
-        except ForbiddenError as error:
-            if error.code != "Forbidden":
-                raise
+    def _fetch_lists(self, kind: Kind, scopes: Sequence[str]) -> dict[str, ObjectList]:
+        """Return the objects of each namespace in which RBAC allows the request."""
+        api = self._session.api
+        if self._is_refresh and (updated := self._kept.update(api, kind, scopes)):
+            return updated
+        results = ((scope, _list(api.list, kind, scope)) for scope in scopes)
+        lists = {scope: found for scope, found in results if found is not None}
+        self._kept.keep(kind, lists)
+        return lists
+
+    def _select_served(self, kind: Kind, found: Sequence[Object] | None) -> list[Object] | None:
+        if found is None:
             return None
         return [one for one in found if not kind.namespaced or self._is_served(namespace_of(one))]
+
+
+def _list(fetch: Callable[[Kind, str], _Objects], kind: Kind, scope: str) -> _Objects | None:
+    """Return the objects, or None if RBAC forbids the request."""
+    try:
+        return fetch(kind, scope)
+    except ForbiddenError as error:
+        if error.code != "Forbidden":
+            raise
+        return None
 
 
 def _open_session(target: Target) -> Session:

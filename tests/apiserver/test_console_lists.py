@@ -1,0 +1,105 @@
+"""A refresh of a long list reads only its changes, with the user's own rights."""
+
+import pytest
+from sluice.services import kept_lists
+from sluice.services.access import Access
+from sluice.services.kept_lists import KeptLists
+from sluice.services.target import Target
+from sluice_kube.client import KubernetesClient
+from sluice_kube.errors import ForbiddenError
+from sluice_kube.login import login
+from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
+from support.admission.objects import deployment
+from support.console.client import Html, open_console
+from support.console.cluster import grant
+from support.kube.sluice_kinds import install_kinds, policy_in_force, resource
+
+SHOP, BANK = "lists-shop", "lists-bank"
+VIEWER, OUTSIDER = "viewer-of-lists@example.com", "outsider-of-lists@example.com"
+
+
+@pytest.fixture(scope="module")
+def plane(control_plane):
+    install_kinds(control_plane)
+    with policy_in_force(control_plane), control_plane.client() as admin:
+        for namespace, user in ((SHOP, VIEWER), (BANK, OUTSIDER)):
+            admin.post("/api/v1/namespaces", json={"metadata": {"name": namespace}})
+            grant(control_plane, user, "sluice-viewer", namespace)
+        yield control_plane
+
+
+@pytest.fixture
+def admin(plane, monkeypatch):
+    """Yield a client. Three deployments exist, which count as a long list."""
+    monkeypatch.setattr(kept_lists, "MIN_OBJECTS", 3)
+    with plane.client() as client:
+        for name in "abc":
+            create(client, name)
+        yield client
+        client.delete(resource(SHOP)).raise_for_status()
+
+
+@pytest.fixture
+def listings(monkeypatch):
+    """Return the namespaces whose deployments have been listed in full."""
+    found, original = [], KubernetesClient.list
+
+    def record(api, kind, namespace="", **options):
+        found.extend([namespace] if kind == MODEL_DEPLOYMENT else [])
+        return original(api, kind, namespace, **options)
+
+    monkeypatch.setattr(KubernetesClient, "list", record)
+    return found
+
+
+def create(client, name):
+    body = deployment()
+    client.post(resource(SHOP), json=body | {"metadata": {"name": name}}).raise_for_status()
+
+
+def refresh(plane, user, kept):
+    access = Access(Target(kubeconfig=plane.kubeconfig_for(user)))
+    access.share_lists(kept, is_refresh=True)
+    return access.list_objects(MODEL_DEPLOYMENT, SHOP)
+
+
+def test_a_refresh_shows_what_was_added_changed_and_deleted(plane, admin, listings):
+    target = Target(kubeconfig=plane.kubeconfig_for(VIEWER), namespace=SHOP)
+    with open_console(target) as console:
+        console.read("/")
+        create(admin, "d")
+        admin.delete(f"{resource(SHOP)}/a").raise_for_status()
+        owner = {"spec": {"governance": {"owner": "pricing"}}}
+        merge = {"content-type": "application/merge-patch+json"}
+        admin.patch(f"{resource(SHOP)}/b", json=owner, headers=merge).raise_for_status()
+        refreshed = Html(console.get("/", headers={"sluice-refresh": "1"}))
+        assert listings == [SHOP]
+        assert [one for one in "abcd" if f"deployment-{SHOP}.{one}" in refreshed] == list("bcd")
+        assert "pricing" in refreshed[f"deployment-{SHOP}.b"]
+        assert refreshed["rows"] == console.read("/")["rows"]
+        assert listings == [SHOP, SHOP]
+
+
+def test_a_kept_list_is_not_shown_to_another_team(plane, admin):
+    kept = KeptLists()
+    assert list(map(name_of, refresh(plane, VIEWER, kept))) == list("abc")
+    with pytest.raises(ForbiddenError, match="list modeldeployments"):
+        refresh(plane, OUTSIDER, kept)
+
+
+def test_objects_are_listed_again_after_a_gap_and_every_minute(plane, admin, listings):
+    now, counts = 0.0, []
+    kept = KeptLists(lambda: now)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(kept_lists, "MAX_AGE_SECONDS", 15)
+        for now in (0, 9, 16, 27):  # noqa: B007 - the clock reads it
+            refresh(plane, VIEWER, kept)
+            counts.append(len(listings))
+    assert counts == [1, 1, 2, 3]
+
+
+def test_a_list_whose_changes_are_no_longer_known_is_not_updated(plane, admin):
+    api = KubernetesClient(login(plane.kubeconfig))
+    earlier = api.list(MODEL_DEPLOYMENT, SHOP)
+    earlier.version = 1
+    assert api.update_list(MODEL_DEPLOYMENT, SHOP, earlier) is None
