@@ -281,10 +281,14 @@ def test_pod_security_restricted_admits_a_step_whose_outputs_are_on_a_claim(
 
 
 @pytest.mark.timeout(900)
-def test_a_search_runs_in_parallel_pods(world) -> None:
+def test_a_search_runs_in_parallel_pods_with_a_custom_function(world) -> None:
+    function = "def add(frame):\n    return frame.assign(square=frame['radius'] ** 2)\n"
+    (world.folder / "project" / "shapes.py").write_text(function)
+    features = {"numeric": ["radius", "texture"], "function": "shapes.add"}
     ranges = {"C": {"low": 0.01, "high": 10.0}}
     logistic = {"class": "sklearn.linear_model.LogisticRegression", "parameters": ranges}
-    result, states = world.train(tune={"estimators": [logistic], "trials": 24, "folds": 2})
+    tune = {"estimators": [logistic], "trials": 24, "folds": 2}
+    result, states = world.train(features=features, tune=tune)
     assert states["run-trials-6"] is states["tune"] is StepState.DONE
     pods = [pod for pod in world.node.bodies if "-run-trials" in name_of(pod)]
     limits = [pod["spec"]["containers"][0]["resources"]["limits"]["cpu"] for pod in pods]

@@ -184,6 +184,7 @@ def test_models_from_pods_and_jobs_are_in_the_registry(better, narrow) -> None:
     assert left_behind() == []
 
 
+@pytest.mark.extended
 def test_a_regression_is_tuned_in_parallel_pods_with_a_custom_function(stack, trainer):
     home = trainer.folder / "searched"
     home.mkdir()
