@@ -22,6 +22,7 @@ from sluice_streams.worker import Context, WorkerStatus
 CHECK_SECONDS = 2.0
 SESSION_SECONDS = 10
 """After this long, the group gives the partitions of a dead consumer to the others."""
+_EVENTS_AT_CLOSE = 100
 _RESTART_CODES = frozenset(
     {"ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID", "REBALANCE_IN_PROGRESS", "_ASSIGNMENT_LOST"}
 )
@@ -126,8 +127,14 @@ class Reader:
             self._status.report_running()
 
     def close(self) -> None:
-        """Leave the group without committing."""
+        """Leave the group without committing.
+
+        A pending assignment is served first. If `close` finds one, librdkafka 2.16 adds a
+        revocation, whose callback can hold the GIL forever while it waits for the ended group.
+        """
         self._closing.set()
+        with suppress(KafkaException):
+            self._consumer.consume(_EVENTS_AT_CLOSE, 0)
         with suppress(KafkaException):
             self._consumer.close()
 
@@ -183,7 +190,9 @@ class Reader:
     def _on_assign(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
         """Keep an error for `read`, because the client garbles one that a callback raises."""
         try:
-            if not self._closing.is_set():
+            if self._closing.is_set():
+                consumer.assign([])
+            else:
                 self._assign(consumer, partitions)
         except (KafkaException, TopicError) as error:
             self._failure = error

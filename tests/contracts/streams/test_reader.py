@@ -1,5 +1,7 @@
 """Where a worker starts to read after its topic or its offsets were changed from outside."""
 
+import time
+
 import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from sluice_core.api.stream import Stream
@@ -123,3 +125,33 @@ def test_an_idle_worker_reports_that_a_topic_to_write_to_was_deleted(broker, mon
         eventually(lambda: status.report.code == "UnknownTopic")
 
     assert rejected in status.report.message
+
+
+def test_a_pending_assignment_is_served_before_the_consumer_closes(broker, monkeypatch):
+    """An assignment during `close` often freezes the process."""
+    events = []
+
+    class Observed(Consumer):
+        def subscribe(self, topics, on_assign, on_revoke):
+            def note(*given):
+                events.append("assign")
+                on_assign(*given)
+
+            super().subscribe(topics, on_assign=note, on_revoke=on_revoke)
+
+        def close(self):
+            events.append("close")
+            super().close()
+
+    def is_assigned():
+        (group,) = broker.admin.describe_consumer_groups([context.group("labels")]).values()
+        members = () if group.exception() else group.result().members
+        return any(one.assignment.topic_partitions for one in members)
+
+    monkeypatch.setattr("sluice_streams.reader.Consumer", Observed)
+    topic = broker.create_topic()
+    context = build_context(broker, topic)
+    with open_reader(context, WorkerStatus("labels"), topic):
+        eventually(is_assigned, every=0.2)
+        time.sleep(1)  # the client has no way to show that its response has arrived
+    assert events in (["assign", "close"], ["close"])
