@@ -171,6 +171,7 @@ production: environments parts ## Test the examples of docs/operations/productio
 	$(RUN) pytest tests/e2e/production
 
 governance: environments parts ## Test a high-risk model from pull request to production on the node
+	tools/node/node build network-policies
 	$(RUN) pytest tests/e2e/test_stack_governance.py
 
 three-nodes: environments parts ## Test drains and unreachable nodes on three nodes; see docs/internals/node.md

@@ -18,8 +18,10 @@ from sluice.services.ci.check import UNKNOWN_AUTHOR
 from support.console.client import ConsoleClient, Html
 from support.data.training_projects import write_tumour_project
 from support.eventually import eventually
+from support.house import version
+from support.stack.add_ons import enforcing_policies
 from support.stack.console import ACCOUNT, open_local_console, open_pod_console
-from support.stack.image_pod import kubectl
+from support.stack.image_pod import Container, Pod, kubectl
 from support.stack.installation import NAMESPACE, Object, Stack, connect_gateway
 from support.stack.loyalty import VIEW, deploy_loyalty
 from support.stack.rollout import BETTER, ERRORS, Deployment
@@ -313,6 +315,25 @@ def test_the_console_reads_the_online_store(consoles, place) -> None:
     views = consoles[place].read("/features")["views"]
     assert f"{VIEW} Filled" in views
     assert "Keys 175" in views
+
+
+def test_with_network_policies_only_the_front_reaches_the_console(stack, consoles) -> None:
+    address = stack.get("service", "sluice-console")["spec"]["clusterIP"] + ":8080"
+    front = stack.get("deployment", "sluice-front")["spec"]["selector"]["matchLabels"]
+    idle = Container(image=f"sluice-operator:{version()}", command=("sleep", "600"))
+    stranger = Pod(namespace=NAMESPACE, name="stranger", main=idle)
+    like_front = Pod(namespace=NAMESPACE, name="like-front", main=idle, labels=front)
+    for pod in (stranger, like_front):
+        pod.start()
+    eventually(lambda: stranger.phase() == like_front.phase() == "Running", within=120, every=1.0)
+    assert stranger.list_reachable(address) == [address]
+    with enforcing_policies(stack.kubeconfig):
+        eventually(lambda: not stranger.list_reachable(address), within=120, every=1.0)
+        assert like_front.list_reachable(address) == [address]
+        history = consoles["pod"].read(f"{SCREENS}/history")
+        assert [history[key] for key in ("no-log", "no-registry") if key in history] == []
+        assert "Keys 175" in consoles["pod"].read("/features")["views"]
+    kubectl("delete", "pod", stranger.name, like_front.name, *IN_PRODUCTION, "--wait=false")
 
 
 def test_an_erased_user_cannot_be_traced_and_the_log_still_verifies(stack, stages) -> None:

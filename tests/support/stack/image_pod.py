@@ -88,10 +88,11 @@ class Pod:
     before: Container | None = None
     files: Mapping[str, str] = field(default_factory=dict)
     """Contents of the volume `files`, by path. The volumes `tmp` and `work` start empty."""
+    labels: Mapping[str, str] = field(default_factory=dict)
 
     def start(self) -> None:
         """Create it, with a ConfigMap of its files."""
-        metadata = {"name": self.name, "namespace": self.namespace}
+        metadata = {"name": self.name, "namespace": self.namespace, "labels": dict(self.labels)}
         head = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
         data = {_to_key(path): text for path, text in self.files.items()}
         items = [head | {"data": data}, self._object(metadata)]

@@ -6,7 +6,7 @@ CONTROL_PLANE=(etcd kube-apiserver kubectl)
 NODE_PROGRAMS=("${CONTROL_PLANE[@]}" kube-controller-manager kube-scheduler kubelet kube-proxy
   coredns local-path-provisioner pause)
 ALL_PROGRAMS=("${NODE_PROGRAMS[@]}" helm helm4 prometheus promtool)
-# software that a platform team runs alongside Sluice; only `make production` needs it
+# software that a platform team runs alongside Sluice; only `make production` and `make governance` need it
 ADD_ONS=(network-policies cloudnative-pg cert-manager source-controller kustomize-controller
   helm-controller argo-cd)
 
@@ -25,6 +25,7 @@ build() { # build control-plane|node|all|add-ons|PROGRAM...
   for program in "${programs[@]}"; do
     install_prebuilt "$program" || build_program "$program"
   done
+  [[ " ${programs[*]} " != *" network-policies "* ]] || need_packages ipset
   [ "$1" != add-ons ] || install_add_on_tools
 }
 

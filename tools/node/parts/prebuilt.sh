@@ -36,7 +36,6 @@ install_helm4() { # chart tests run with both major versions, which need separat
 
 install_add_on_tools() { # what the add-ons need, and the programs that are not built from Go
   local prefix=$BIN/../add-ons CONDA_PACKAGES=(traefik=3.7.1 redis-server=8.8.0)
-  need_packages ipset
   command -v traefik >/dev/null && command -v redis-server >/dev/null && return
   { command -v micromamba >/dev/null &&
     (flock 8 && create_environment "$prefix" "${CONDA_PACKAGES[*]}" traefik) 8>"$BIN/.conda.lock"; } ||
