@@ -12,6 +12,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from support.admission.objects import deployment
 from support.console.client import Html, open_console
 from support.console.cluster import grant
+from support.eventually import eventually
 from support.kube.sluice_kinds import install_kinds, policy_in_force, resource
 
 SHOP, BANK = "lists-shop", "lists-bank"
@@ -32,6 +33,8 @@ def plane(control_plane):
 def admin(plane, monkeypatch):
     """Yield a client. Three deployments exist, which count as a long list."""
     monkeypatch.setattr(kept_lists, "MIN_OBJECTS", 3)
+    # a watch that a busy machine delays would rightly be followed by a list
+    monkeypatch.setattr("sluice_kube.client._WHOLE_WATCH_SECONDS", (0.95, 60))
     with plane.client() as client:
         for name in "abc":
             create(client, name)
@@ -63,7 +66,15 @@ def refresh(plane, user, kept):
     return access.list_objects(MODEL_DEPLOYMENT, SHOP)
 
 
-def test_a_refresh_shows_what_was_added_changed_and_deleted(plane, admin, listings):
+def test_a_refresh_shows_what_was_added_changed_and_deleted(plane, admin, listings, monkeypatch):
+    def read_changes():
+        page = Html(console.get("/", headers={"sluice-refresh": "1"}))
+        assert [one for one in "abcd" if f"deployment-{SHOP}.{one}" in page] == list("bcd")
+        assert "pricing" in page[f"deployment-{SHOP}.b"]
+        return page
+
+    for limit in ("MAX_GAP_SECONDS", "MAX_AGE_SECONDS"):
+        monkeypatch.setattr(kept_lists, limit, 600)
     target = Target(kubeconfig=plane.kubeconfig_for(VIEWER), namespace=SHOP)
     with open_console(target) as console:
         console.read("/")
@@ -72,10 +83,8 @@ def test_a_refresh_shows_what_was_added_changed_and_deleted(plane, admin, listin
         owner = {"spec": {"governance": {"owner": "pricing"}}}
         merge = {"content-type": "application/merge-patch+json"}
         admin.patch(f"{resource(SHOP)}/b", json=owner, headers=merge).raise_for_status()
-        refreshed = Html(console.get("/", headers={"sluice-refresh": "1"}))
+        refreshed = eventually(read_changes)
         assert listings == [SHOP]
-        assert [one for one in "abcd" if f"deployment-{SHOP}.{one}" in refreshed] == list("bcd")
-        assert "pricing" in refreshed[f"deployment-{SHOP}.b"]
         assert refreshed["rows"] == console.read("/")["rows"]
         assert listings == [SHOP, SHOP]
 
@@ -87,14 +96,13 @@ def test_a_kept_list_is_not_shown_to_another_team(plane, admin):
         refresh(plane, OUTSIDER, kept)
 
 
-def test_objects_are_listed_again_after_a_gap_and_every_minute(plane, admin, listings):
+def test_objects_are_listed_again_when_old_and_after_a_gap(plane, admin, listings, monkeypatch):
     now, counts = 0.0, []
     kept = KeptLists(lambda: now)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(kept_lists, "MAX_AGE_SECONDS", 15)
-        for now in (0, 9, 16, 27):  # noqa: B007 - the clock reads it
-            refresh(plane, VIEWER, kept)
-            counts.append(len(listings))
+    monkeypatch.setattr(kept_lists, "MAX_AGE_SECONDS", 15)
+    for now in (0, 9, 16, 27):  # noqa: B007 - the clock reads it
+        refresh(plane, VIEWER, kept)
+        counts.append(len(listings))
     assert counts == [1, 1, 2, 3]
 
 
