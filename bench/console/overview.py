@@ -162,7 +162,8 @@ def measure(stored: Sequence[Object], options: list[str], servers: list[int]) ->
     """Load the overview several times and then refresh it. Return the first and median times."""
     walls, cpus = [], []
     with run_console(options) as (client, pid):
-        for headers in [{}] * REQUESTS + [{"sluice-refresh": "1"}] * REQUESTS:
+        for number in range(2 * REQUESTS):
+            headers = {"sluice-refresh": "1"} if number >= REQUESTS else {}
             before, began = [read_cpu(one) for one in (pid, *servers)], time.perf_counter()
             page = client.get("/", headers=headers).raise_for_status().text
             walls.append(time.perf_counter() - began)
