@@ -7,6 +7,7 @@ from typing import Final
 from fastapi import APIRouter, Response
 from sluice.services.access import LIST_DEPLOYMENTS
 from sluice.services.demo.workspace import is_demo_running
+from sluice.services.kept_lists import MIN_OBJECTS
 from sluice.services.overview.attention import Finding
 from sluice.services.overview.listing import read_overview
 
@@ -48,6 +49,7 @@ def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the addres
     return visit.render(
         "console/overview.html",
         overview=overview,
+        is_long=len(overview.rows) >= MIN_OBJECTS,
         rows=select_page(rows, page, ROWS_PER_PAGE),
         findings=select_page(findings, needs, FINDINGS_PER_PAGE),
         topics=Counter(one.topic for one in overview.findings),
