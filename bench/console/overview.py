@@ -2,6 +2,7 @@
 
 The objects are copies of deployments that the real controller has reconciled, each with ten
 finished attempts. The console is its own process, and reads a state directory or a real API server.
+On the API server, the status of 40 deployments changes before each request.
 """
 
 import argparse
@@ -21,6 +22,7 @@ from uuid import uuid4
 from console_process import read_cpu, run_console
 from sluice.services.cluster.installation import log_in
 from sluice.services.target import Target
+from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.lock import hold_lock
@@ -39,7 +41,7 @@ Store = Callable[[Kind, Object, str, str], Object]
 LIMIT_SECONDS, DELAY_SECONDS = 1.0, 3.0
 TICK_SECONDS = 0.2
 """How late the page's script can start a refresh."""
-NAMESPACES, ATTEMPTS, REQUESTS = 20, 10, 7
+NAMESPACES, ATTEMPTS, REQUESTS, CHANGES = 20, 10, 7, 40
 GATES = [
     {"name": "errors", "metric": "ErrorRate", "margin": "2"},
     {"name": "latency", "metric": "LatencyExceedance", "threshold": "250ms"},
@@ -136,7 +138,7 @@ def measure_local(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
     home = fleet.store_fleet(folder / "home", ())
     stored = fill(bodies, ["default"], partial(write_file, home.objects))
     with hold_lock(home):
-        times = measure(stored, ["--home", str(home.root)], [])
+        times = measure(stored, ["--home", str(home.root)], [], lambda: None)
     return {"place": "in a state directory", **times}
 
 
@@ -152,18 +154,29 @@ def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
         api = log_in(Target(kubeconfig=plane.kubeconfig))[0]
         stored = fill(bodies, namespaces, partial(fleet.store_copy, api))
         servers = [plane.api_server_pid, plane.etcd_pid]
-        times = measure(stored, ["--kubeconfig", str(plane.kubeconfig)], servers)
+        change = partial(change_statuses, api, stored[:: max(1, len(stored) // CHANGES)])
+        times = measure(stored, ["--kubeconfig", str(plane.kubeconfig)], servers, change)
     finally:
         plane.stop()
     return {"place": f"in {NAMESPACES} namespaces of a real API server", **times}
 
 
-def measure(stored: Sequence[Object], options: list[str], servers: list[int]) -> dict[str, Any]:
+def change_statuses(api: KubernetesApi, bodies: list[Object]) -> None:
+    """Write a new message to each deployment."""
+    for index, body in enumerate(bodies):
+        status = body["status"] | {"message": str(uuid4())}
+        bodies[index] = api.replace_status(MODEL_DEPLOYMENT, {**body, "status": status})
+
+
+def measure(
+    stored: Sequence[Object], options: list[str], servers: list[int], change: Callable[[], None]
+) -> dict[str, Any]:
     """Load the overview several times and then refresh it. Return the first and median times."""
     walls, cpus = [], []
     with run_console(options) as (client, pid):
         for number in range(2 * REQUESTS):
             headers = {"sluice-refresh": "1"} if number >= REQUESTS else {}
+            change()
             before, began = [read_cpu(one) for one in (pid, *servers)], time.perf_counter()
             page = client.get("/", headers=headers).raise_for_status().text
             walls.append(time.perf_counter() - began)

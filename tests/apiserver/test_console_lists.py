@@ -1,4 +1,4 @@
-"""A refresh of a long list reads only its changes, with the user's own rights."""
+"""Later requests for a long list read only its changes, with the user's own rights."""
 
 import pytest
 from sluice.services import kept_lists
@@ -60,9 +60,15 @@ def create(client, name):
     client.post(resource(SHOP), json=body | {"metadata": {"name": name}}).raise_for_status()
 
 
-def refresh(plane, user, kept):
+def set_owner(client, name, owner):
+    change = {"spec": {"governance": {"owner": owner}}}
+    merge = {"content-type": "application/merge-patch+json"}
+    client.patch(f"{resource(SHOP)}/{name}", json=change, headers=merge).raise_for_status()
+
+
+def refresh(plane, user, kept, *, is_refresh=True):
     access = Access(Target(kubeconfig=plane.kubeconfig_for(user)))
-    access.share_lists(kept, is_refresh=True)
+    access.share_lists(kept, is_refresh=is_refresh)
     return access.list_objects(MODEL_DEPLOYMENT, SHOP)
 
 
@@ -80,20 +86,38 @@ def test_a_refresh_shows_what_was_added_changed_and_deleted(plane, admin, listin
         console.read("/")
         create(admin, "d")
         admin.delete(f"{resource(SHOP)}/a").raise_for_status()
-        owner = {"spec": {"governance": {"owner": "pricing"}}}
-        merge = {"content-type": "application/merge-patch+json"}
-        admin.patch(f"{resource(SHOP)}/b", json=owner, headers=merge).raise_for_status()
+        set_owner(admin, "b", "pricing")
         refreshed = eventually(read_changes)
         assert listings == [SHOP]
+    with open_console(target) as console:
         assert refreshed["rows"] == console.read("/")["rows"]
         assert listings == [SHOP, SHOP]
 
 
-def test_a_kept_list_is_not_shown_to_another_team(plane, admin):
+def test_a_second_load_gives_exactly_what_a_list_gives(plane, admin, listings):
+    def load():
+        return refresh(plane, VIEWER, kept, is_refresh=False)
+
+    kept = KeptLists(lambda: 0.0)
+    assert load() == load()
+    admin.delete(f"{resource(SHOP)}/a").raise_for_status()
+    admin.delete(f"{resource(SHOP)}/c").raise_for_status()
+    for name in "da":
+        create(admin, name)
+    for owner in ("pricing", "sales"):
+        set_owner(admin, "b", owner)
+    loaded = load()
+    assert listings == [SHOP]
+    assert loaded == refresh(plane, VIEWER, KeptLists())
+    assert list(map(name_of, loaded)) == list("abd")
+
+
+@pytest.mark.parametrize("is_refresh", [True, False])
+def test_a_kept_list_is_not_shown_to_another_team(plane, admin, is_refresh):
     kept = KeptLists()
     assert list(map(name_of, refresh(plane, VIEWER, kept))) == list("abc")
     with pytest.raises(ForbiddenError, match="list modeldeployments"):
-        refresh(plane, OUTSIDER, kept)
+        refresh(plane, OUTSIDER, kept, is_refresh=is_refresh)
 
 
 def test_objects_are_listed_again_when_old_and_after_a_gap(plane, admin, listings, monkeypatch):
@@ -110,4 +134,6 @@ def test_a_list_whose_changes_are_no_longer_known_is_not_updated(plane, admin):
     api = KubernetesClient(login(plane.kubeconfig))
     earlier = api.list(MODEL_DEPLOYMENT, SHOP)
     earlier.version = 1
+    set_owner(admin, "b", "pricing")
     assert api.update_list(MODEL_DEPLOYMENT, SHOP, earlier) is None
+    assert api.relist(MODEL_DEPLOYMENT, SHOP, earlier) is None

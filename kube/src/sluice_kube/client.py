@@ -149,27 +149,55 @@ class KubernetesClient:
 
         This watches for one second, the shortest time that the API server offers.
         """
-        request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
-        query = {"watch": "true", "resourceVersion": str(earlier.version), "timeoutSeconds": "1"}
-        objects = {(namespace_of(one), name_of(one)): one for one in earlier}
+        objects = {_key_of(one): one for one in earlier}
         version, began = earlier.version, time.monotonic()
+        for change, body in self._watch_briefly(kind, namespace, earlier.version):
+            if change == "ERROR":
+                return None
+            version = int(body["metadata"]["resourceVersion"])
+            if change == "DELETED":
+                objects.pop(_key_of(body), None)
+            else:
+                objects[_key_of(body)] = body
+        shortest, longest = _WHOLE_WATCH_SECONDS
+        if not shortest <= time.monotonic() - began <= longest:
+            return None
+        return ObjectList((objects[key] for key in sorted(objects)), version=version)
+
+    def relist(self, kind: Kind, namespace: str, earlier: ObjectList) -> ObjectList | None:
+        """Return what `list` would, or None if the changes since then are not available.
+
+        This lists only the metadata, and takes the changed objects from a watch. It needs more CPU
+        time than `update_list`, but does not wait for the watch to end.
+        """
+        request = RequestInfo(verb="list", kind=kind, namespace=namespace)
+        answer = self._send("GET", request, headers={"Accept": METADATA_LIST})
+        wanted = [_identify_version(one) for one in answer["items"] or ()]
+        known = {_identify_version(one): one for one in earlier}
+        if missing := set(wanted) - known.keys():
+            for change, body in self._watch_briefly(kind, namespace, earlier.version):
+                if change == "ERROR":
+                    break
+                known[_identify_version(body)] = body
+                missing.discard(_identify_version(body))
+                if not missing:
+                    break
+        version = int(answer["metadata"]["resourceVersion"])
+        return None if missing else ObjectList((known[one] for one in wanted), version=version)
+
+    def _watch_briefly(
+        self, kind: Kind, namespace: str, version: int
+    ) -> Iterator[tuple[str, Object]]:
+        """Yield the type and object of each event for one second. An `ERROR` has no object."""
+        request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
+        query = {"watch": "true", "resourceVersion": str(version), "timeoutSeconds": "1"}
         for line in self._stream(request, query, {}):
             try:
                 event = orjson.loads(line)
             except ValueError:  # the connection closed in the middle of an event
-                return None
-            if event["type"] == "ERROR":
-                return None
-            body = self._object(kind, event["object"])
-            key, version = (namespace_of(body), name_of(body)), body["metadata"]["resourceVersion"]
-            if event["type"] == "DELETED":
-                objects.pop(key, None)
-            else:
-                objects[key] = body
-        shortest, longest = _WHOLE_WATCH_SECONDS
-        if not shortest <= time.monotonic() - began <= longest:
-            return None
-        return ObjectList((objects[key] for key in sorted(objects)), version=int(version))
+                event = {"type": "ERROR"}
+            change = event["type"]
+            yield change, {} if change == "ERROR" else self._object(kind, event["object"])
 
     def list_metadata(self, kind: Kind, namespace: str = "") -> Sequence[Object]:
         """Return only the `metadata` of all objects of a kind."""
@@ -479,6 +507,14 @@ def read_lines(blocks: Iterable[bytes]) -> Iterator[str]:
         pass  # still yield the data received so far
     if rest:
         yield rest.decode(errors="replace")
+
+
+def _key_of(body: Object) -> tuple[str, str]:
+    return namespace_of(body), name_of(body)
+
+
+def _identify_version(body: Object) -> tuple[str, str]:
+    return body["metadata"]["uid"], body["metadata"]["resourceVersion"]
 
 
 def _read_response(answer: BaseHTTPResponse) -> Response:

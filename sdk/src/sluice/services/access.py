@@ -80,7 +80,7 @@ class Access:
         self._kept, self._is_refresh = KeptLists(), False
 
     def share_lists(self, kept: KeptLists, *, is_refresh: bool) -> None:
-        """Keep long lists for later requests. A refresh reads only their changes."""
+        """Keep long lists for later requests, which read only their changes."""
         self._kept, self._is_refresh = kept, is_refresh
 
     @property
@@ -242,7 +242,7 @@ class Access:
     def _fetch_lists(self, kind: Kind, scopes: Sequence[str]) -> dict[str, ObjectList]:
         """Return the objects of each namespace in which RBAC allows the request."""
         api = self._session.api
-        if self._is_refresh and (updated := self._kept.update(api, kind, scopes)):
+        if updated := self._kept.update(api, kind, scopes, is_refresh=self._is_refresh):
             return updated
         results = ((scope, _list(api.list, kind, scope)) for scope in scopes)
         lists = {scope: found for scope, found in results if found is not None}

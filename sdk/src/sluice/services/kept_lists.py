@@ -1,9 +1,9 @@
-"""Keeps long lists of objects between the refreshes of a page, so that only changes are read."""
+"""Keeps long lists of objects between requests, so that only changes are read."""
 
 import time
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from threading import Lock
 from typing import Final
 
@@ -31,8 +31,8 @@ class _Kept:
 class KeptLists:
     """The latest long list of each kind and namespace. It is thread-safe.
 
-    Users share the lists, but each result follows a watch with the user's own credentials. The
-    right to watch a namespace includes reading all of its objects, so a list grants nothing.
+    Users share the lists, but each result follows a watch or a list with the user's own
+    credentials. Both rights include reading all objects of the namespace, so a list grants nothing.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -49,9 +49,12 @@ class KeptLists:
                     self._kept[kind, scope] = _Kept(objects=objects, listed_at=now, updated_at=now)
 
     def update(
-        self, api: KubernetesClient, kind: Kind, scopes: Collection[str]
+        self, api: KubernetesClient, kind: Kind, scopes: Collection[str], *, is_refresh: bool
     ) -> dict[str, ObjectList]:
         """Return the current objects of each namespace, or nothing if they must be listed.
+
+        A refresh takes a second and little CPU time. Other requests, for which a user is waiting,
+        compare the versions of all objects instead.
 
         Raises:
             ClusterError: The API server is unavailable, or rejected the credentials.
@@ -68,10 +71,11 @@ class KeptLists:
             }
         if len(kept) < len(scopes) or sum(len(one.objects) for one in kept.values()) < MIN_OBJECTS:
             return {}
+        read = api.update_list if is_refresh else api.relist
 
         def read_changes(scope: str) -> ObjectList | None:
             try:
-                return api.update_list(kind, scope, kept[scope].objects)
+                return read(kind, scope, kept[scope].objects)
             except ForbiddenError:
                 return None
 
@@ -81,5 +85,7 @@ class KeptLists:
         with self._lock:
             for scope, objects in lists.items():
                 if self._kept.get((kind, scope)) is kept[scope]:
-                    self._kept[kind, scope] = replace(kept[scope], objects=objects, updated_at=now)
+                    listed_at = kept[scope].listed_at if is_refresh else now
+                    fresh = _Kept(objects=objects, listed_at=listed_at, updated_at=now)
+                    self._kept[kind, scope] = fresh
         return lists if len(lists) == len(scopes) else {}
