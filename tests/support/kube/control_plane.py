@@ -163,8 +163,7 @@ class ControlPlane:
             ControlPlaneError: It exited before it was ready.
         """
         self._launch("kube-apiserver", self._api_server_options())
-        with self.client() as client:
-            eventually(lambda: self._is_ready(client), within=START_SECONDS, every=0.05)
+        self._wait_until_ready()
 
     def kill_api_server(self) -> None:
         """Kill the API server, so that connections are refused."""
@@ -183,6 +182,17 @@ class ControlPlane:
     def thaw_api_server(self) -> None:
         """Resume a frozen API server."""
         os.kill(self.api_server_pid, signal.SIGCONT)
+
+    def suspend(self) -> None:
+        """Suspend both processes, which use CPU time even without requests."""
+        for process in reversed(self._processes.values()):
+            os.kill(process.pid, signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Resume both processes, and wait until the API server is ready."""
+        for process in self._processes.values():
+            os.kill(process.pid, signal.SIGCONT)
+        self._wait_until_ready()
 
     def kubeconfig_for(self, user: str, groups: Sequence[str] = ()) -> Path:
         """A kubeconfig for a user who has no permissions until a role is bound to the name."""
@@ -268,6 +278,10 @@ class ControlPlane:
             return f"{name} did not run"
         process.close()
         return f"{name} {process.exit_reason()}"
+
+    def _wait_until_ready(self) -> None:
+        with self.client() as client:
+            eventually(lambda: self._is_ready(client), within=START_SECONDS, every=0.05)
 
     def _is_ready(self, client: httpx.Client) -> bool:
         for name, process in list(self._processes.items()):

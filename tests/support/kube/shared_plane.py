@@ -34,6 +34,7 @@ def borrow_control_plane(*, bare: bool = False) -> Iterator[ControlPlane]:
     """
     require_integration("the API server")
     plane = _idle.pop() if _idle else _start()
+    plane.resume()
     if bare:
         with plane.client() as client:
             _delete_definitions(client, keep_ours=False)
@@ -42,6 +43,7 @@ def borrow_control_plane(*, bare: bool = False) -> Iterator[ControlPlane]:
         yield plane
     finally:
         _reset(plane)
+        plane.suspend()
         _idle.append(plane)
 
 
