@@ -13,13 +13,12 @@ TIMED := bash tools/timed.sh
 ENVIRONMENTS := .venv serving/.venv serving-v1/.venv
 # `make e2e PARTS=` skips the check of the node and its images, for a caller that has just run `make parts`
 PARTS ?= parts
-# `make test-integration DEFERRED=EXPRESSION` leaves the tests that match this `pytest -k` expression,
-# and `test-servers-beside`, to `make test-deferred DEFERRED=EXPRESSION`
-DEFERRED ?=
+# `make test-integration BESIDE=` leaves this target to a caller that runs it at another time
+BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate verify snapshots demo bench wheel docs oracles clean \
-	test test-fast test-beside test-serving test-integration test-servers test-servers-beside test-deferred \
+	test test-fast test-beside test-serving test-integration test-servers test-servers-beside suites \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
@@ -48,7 +47,7 @@ $(UV): tools/bootstrap.sh
 	@touch $@
 
 serving/.venv/.synced: $(UV) serving/uv.lock serving/pyproject.toml
-	cd serving && ../$(UV) sync --frozen --all-extras --quiet
+	cd serving && ../$(UV) sync --frozen --all-extras --no-compile-bytecode --quiet
 	@touch $@
 
 serving-v1/.venv/.synced: $(UV) serving-v1/uv.lock serving-v1/pyproject.toml
@@ -92,19 +91,21 @@ test-serving: environments ## Test the serving runtimes, which have their own en
 	serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
 	serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
 
-test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow and Envoy; needs Debian and Go
-	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers $(if $(DEFERRED),,test-servers-beside)
-
-test-deferred: environments
-	@$(SUBMAKE) test-servers-beside; status=$$?; \
-	$(PYTEST) --tier integration -k '$(DEFERRED)' && exit $$status
+test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow, Envoy and the slow tests; needs Debian and Go
+	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers $(BESIDE)
 
 test-servers-beside: environments
 	@$(TIMED) --buffered 'other types, serving runtimes and docs' $(SUBMAKE) type-others test-serving docs TIER=integration
 
 test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
-	$(PYTEST) --tier integration $(if $(DEFERRED),-k 'not ($(DEFERRED))') -n $$((2 * $(CORES))) --maxprocesses 6
+	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
+
+suites: environments integration-programs ## Run the changed suites of tests/suites.toml, so that CI can omit them; SUITES="spark dvc" selects others
+	@set -e; names=$${SUITES:-$$(PYTHONPATH=tests .venv/bin/python -m support.suites changed)}; \
+	[ -n "$$names" ] || { echo 'No suite has changed.'; exit; }; \
+	case " $$names " in *' images '*) $(SUBMAKE) parts ;; esac; \
+	$(PYTEST) --suites "$$names" -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
 
 integration-programs: control-plane helm debian-programs ## Install the programs that the integration tests start
 	tools/node/node build promtool
@@ -113,7 +114,7 @@ debian-programs: environments
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
-	.venv/bin/python -P tests/support/spark/install.py
+	$(if $(filter spark,$(OMITTED_SUITES)),,.venv/bin/python -P tests/support/spark/install.py)
 	PYTHONPATH=tests .venv/bin/python -m support.kafka.install
 	sh tools/valkey.sh
 	sh tools/chromium.sh
@@ -181,7 +182,7 @@ three-nodes: environments parts ## Test drains and unreachable nodes on three no
 parts: ## Start the node, and load the images that `make stack` runs
 	tools/node/node build all
 	tools/node/node up
-	tools/images/build
+	tools/images/build $(if $(filter images,$(OMITTED_SUITES)),operator components serving ledger mlflow)
 	tests/images/stand-ins/build
 
 control-plane: ## Install the API server that tests start, unless KUBEBUILDER_ASSETS names one

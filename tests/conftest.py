@@ -25,6 +25,7 @@ pytest_plugins = [
     "support.network.plugin",
     "support.seeded_properties",
     "support.staggered_collection",
+    "support.suites.plugin",
     "support.tiers",
     "support.timing",
 ]

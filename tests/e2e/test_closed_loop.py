@@ -1,11 +1,9 @@
 import subprocess
 import sys
 
-import pytest
 from support.house import ROOT
 
 
-@pytest.mark.extended
 def test_in_local_mode_drift_ends_in_a_promotion():
     command = [sys.executable, ROOT / "bench" / "run.py", "--quick", "monitor/closed_loop"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

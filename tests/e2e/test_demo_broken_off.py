@@ -1,7 +1,6 @@
 """Ctrl-C at any point of the demo is reported and leaves no process behind."""
 
 from collections.abc import Callable, Iterator
-from functools import partial
 
 import pytest
 from sluice_cli.demo import INTERRUPTED_MESSAGE
@@ -9,7 +8,6 @@ from support.cli.small_demo import Performance, write_small_demo
 from support.eventually import eventually
 
 pytestmark = pytest.mark.stress
-extended = partial(pytest.param, marks=pytest.mark.extended)
 
 MOMENTS: dict[str, Callable[[Performance], object]] = {
     "copy": lambda demo: (demo.out / "project").exists(),
@@ -47,7 +45,7 @@ def fell(demo: Performance) -> bool:
     pytest.fail(demo.end()[-4000:])
 
 
-@pytest.mark.parametrize("moment", ["copy", "program", extended("canary")])
+@pytest.mark.parametrize("moment", ["copy", "program", "canary"])
 def test_an_interrupted_demo_reports_it_and_leaves_no_process(play, moment):
     demo = play(moment)
     demo.ctrl_c()
@@ -58,7 +56,7 @@ def test_an_interrupted_demo_reports_it_and_leaves_no_process(play, moment):
     assert demo.left_behind() == []
 
 
-@pytest.mark.parametrize("moment", ["program", extended("training"), "start"])
+@pytest.mark.parametrize("moment", ["program", "training", "start"])
 def test_children_that_do_not_get_the_signal_exit_too(play, moment):
     demo = play(moment)
     demo.interrupt_alone()

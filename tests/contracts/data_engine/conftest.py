@@ -10,7 +10,6 @@ import pytest
 from sluice_components.engine import source_files
 from sluice_components.project.engine import EngineSettings
 from support.spark import cluster
-from support.tiers import integration
 
 ON_SPARK = {
     "test_reading_and_joining_give_the_table_of_the_in_memory_stage",
@@ -23,7 +22,8 @@ ON_SPARK = {
 def pytest_generate_tests(metafunc):
     if "engine" in metafunc.fixturenames:
         has_spark = metafunc.function.__name__ in ON_SPARK or os.environ.get("ALL_ON_SPARK")
-        names = ["duckdb", integration("spark")] if has_spark else ["duckdb"]
+        spark = pytest.param("spark", marks=[pytest.mark.integration, pytest.mark.timeout(900)])
+        names = ["duckdb", spark] if has_spark else ["duckdb"]
         metafunc.parametrize("engine", names, indirect=True, scope="module")
 
 

@@ -19,6 +19,8 @@ from support.models.packages import loans
 from support.models.view_packages import DEBT_EVENTS, debt_package
 from support.spark.tasks import PRIVATE, read_file
 
+pytestmark = pytest.mark.timeout(900)
+
 
 def test_a_recorded_batch_of_several_files_with_a_view_is_the_same(settings, tmp_path, monkeypatch):
     debt_package(tmp_path / "model")

@@ -23,6 +23,8 @@ from support.spark.cluster import shared_cluster
 from support.spark.relay import Relay
 from support.spark.tasks import PRIVATE
 
+pytestmark = pytest.mark.timeout(900)
+
 
 def select_all(table: str) -> exp.Select:
     return exp.select("*").from_(exp.table_(table, quoted=True))

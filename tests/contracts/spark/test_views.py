@@ -1,12 +1,15 @@
 """Feature views on Spark against the plain Python oracle."""
 
 import pyarrow.parquet as pq
+import pytest
 from sluice_components.engine import source_files
 from sluice_components.ingest.views.events import load_events
 from sluice_components.ingest.views.history import add_rows, read_features
 from sluice_components.project.source import Source
 from sluice_components.table import batches
 from support.features import oracle
+
+pytestmark = pytest.mark.timeout(900)
 
 
 def test_features_equal_those_of_the_oracle(session, tmp_path, monkeypatch):
