@@ -68,6 +68,7 @@ def test_a_project_with_a_champion_looks_it_up_before_the_evaluation(tmp_path):
     assert tasks["champion"]["cachingOptions"] == {}
 
 
+@pytest.mark.slow
 def test_a_search_is_divided_among_as_many_steps_as_the_settings_allow(tmp_path):
     logistic = {"class": "sklearn.linear_model.LogisticRegression"}
     project = tumour_project(tmp_path, tune={"method": "random", "estimators": [logistic]})
@@ -246,6 +247,7 @@ def test_deployment_follows_registration_and_only_on_request(project, ir):
     assert "deploy" not in ir["root"]["dag"]["tasks"]
 
 
+@pytest.mark.slow
 def test_compiling_twice_gives_the_same_text_and_another_project_another_version(tmp_path):
     project = tumour_project(tmp_path)
     write_pipeline(project, tmp_path / "first.yaml")
@@ -255,6 +257,7 @@ def test_compiling_twice_gives_the_same_text_and_another_project_another_version
     assert digest_version(text) != digest_version(other)
 
 
+@pytest.mark.slow
 def test_the_objects_of_the_kubernetes_mode_hold_the_same_pipeline(project):
     running, platform = documents(project)
     pipeline, version = manifest_objects(project)

@@ -5,6 +5,7 @@ from support.messages import assert_message
 from support.models.bomb import write_settings
 from support.serving.wrapper_process import WORKER_PYTHON, Wrapper, made_by, running
 
+pytestmark = pytest.mark.integration
 BOMB = """
 import json
 from pathlib import Path

@@ -14,6 +14,7 @@ from support.serving.wrapper_process import Wrapper, running
 
 REVISION = "trips-4f2a91c3"
 BODY_BYTES = 2_000_000
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,7 @@
 """Assign each test to exactly one tier: `fast`, `integration` or `e2e`.
 
-The folder decides, unless the test has the marker `integration`. `--tier` selects one tier and does
-not import the folders of the others.
+The folder decides, unless the test has the marker `integration` or `slow`. `--tier` selects one
+tier and does not import the folders of the others.
 """
 
 from collections.abc import Generator
@@ -77,7 +77,10 @@ def require_integration(program: str) -> None:
 
 
 def _find_tier(item: pytest.Item) -> str:
-    return next((tier for tier in ("e2e", "integration") if item.get_closest_marker(tier)), "fast")
+    markers = {marker.name for marker in item.iter_markers()}
+    if "e2e" in markers:
+        return "e2e"
+    return "integration" if markers & {"integration", "slow"} else "fast"
 
 
 @cache

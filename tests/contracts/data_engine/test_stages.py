@@ -132,6 +132,7 @@ def read_sides(stages):
     return read_frame(stages.folder / "train"), read_frame(stages.folder / "holdout")
 
 
+@pytest.mark.slow
 def test_reading_and_joining_give_the_table_of_the_in_memory_stage(in_memory, on_engine):
     expected, found = (read_frame(one[0].folder / "raw") for one in (in_memory, on_engine))
 
@@ -169,6 +170,7 @@ def test_a_temporal_split_gives_the_same_rows(in_memory, on_engine, start):
         assert found.attrs.get("personal") == expected.attrs.get("personal")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["stratified", "random", "grouped"])
 def test_a_seeded_split_depends_on_neither_the_engine_nor_the_parts(on_engine, in_one_part, method):
     by = {"by": "customer"} if method == "grouped" else {}
@@ -272,6 +274,7 @@ def test_an_unusable_table_gives_the_same_error(tmp_path, engine, code, rows, sh
     assert_same_error(code, run, expected, found)
 
 
+@pytest.mark.slow
 def test_views_give_the_features_of_the_in_memory_stage(base, engine, tmp_path):
     view = {
         "name": "earlier",

@@ -8,6 +8,7 @@ from support.cli.command_line import sluice
 from support.models.foreign_models import TRAIN, fit_pipeline
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("written", "warns"), [("007", False), ("7", True)])
 def test_codes_that_lost_their_zeros_cause_a_warning(tmp_path, written, warns):
     (tmp_path / "m.pkl").write_bytes(pickle.dumps(fit_pipeline(rows=TRAIN.replace("Bern", "007"))))

@@ -77,6 +77,7 @@ FILLED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", FILLED)
 def test_a_learned_filler_is_rejected_until_it_is_stated(tmp_path, case):
     build, trained, sample, filler = FILLED[case]

@@ -33,6 +33,7 @@ def read_warnings(folder, model, *options, rows=ROWS):
     return done.stderr
 
 
+@pytest.mark.slow
 def test_a_model_without_its_scaler_causes_a_warning(tmp_path):
     model = make_pipeline(StandardScaler(), Ridge()).fit(INPUTS, ROWS["target"])
     assert not find_baseline_warning(read_warnings(tmp_path, model))
@@ -41,6 +42,7 @@ def test_a_model_without_its_scaler_causes_a_warning(tmp_path):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("classes", "warns"), [("low,high", False), ("high,low", True)])
 def test_classes_in_the_wrong_order_cause_a_warning(tmp_path, classes, warns):
     is_high = ROWS["target"].gt(140).astype(int)
@@ -50,6 +52,7 @@ def test_classes_in_the_wrong_order_cause_a_warning(tmp_path, classes, warns):
     assert bool(find_baseline_warning(said)) == warns
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("remainder", "named"), [("drop", "age, bp"), ("passthrough", "age")])
 def test_inputs_that_the_pipeline_drops_are_reported(tmp_path, remainder, named):
     first = make_column_transformer((StandardScaler(), ["bmi"]), ("drop", [0]), remainder=remainder)
@@ -57,6 +60,7 @@ def test_inputs_that_the_pipeline_drops_are_reported(tmp_path, remainder, named)
     assert f"drops {named}, but" in read_warnings(tmp_path, model)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("learned", ["boolean", "string"])
 def test_booleans_saved_by_german_excel_are_read_as_in_training(tmp_path, learned):
     rows = ROWS.assign(heavy=ROWS["bmi"] > 26)

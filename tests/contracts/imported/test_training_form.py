@@ -103,6 +103,7 @@ def test_a_package_predicts_its_sample_like_the_fitted_model(tmp_path, case):
     assert run_batch(tmp_path, form) == pytest.approx(expected.tolist(), abs=1e-5)
 
 
+@pytest.mark.slow
 def test_a_marker_that_an_imputer_fills_in_is_still_missing_in_other_columns(tmp_path):
     (tmp_path / "sample.csv").write_text(
         "pool,wall,grade\n" + "NA,None,None\nyes,brick,A\nNA,NA,A\nyes,brick,None\nNA,wood,A\n" * 4
@@ -170,6 +171,7 @@ def test_a_model_that_parses_a_personal_column_gets_a_masked_example(tmp_path):
     assert "Secret" not in read_metadata(tmp_path)
 
 
+@pytest.mark.slow
 def test_personal_categories_of_a_booster_are_not_in_the_metadata(tmp_path):
     model = lightgbm.LGBMRegressor(n_estimators=2, min_child_samples=2, n_jobs=1, verbose=-1)
     values = pd.Categorical(["Secret1", "Secret2"])

@@ -56,6 +56,7 @@ def uploaded(kubeflow, name, text) -> UploadedVersion:
     return kubeflow.upload(name, text)
 
 
+@pytest.mark.slow
 def test_uploading_the_same_text_again_gives_the_same_version(
     kubeflow, name, text, uploaded
 ) -> None:

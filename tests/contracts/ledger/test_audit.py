@@ -73,6 +73,7 @@ def test_invalid_events_are_named_and_the_others_are_stored(ledger):
     assert list_ids(ledger) == ["e1"]
 
 
+@pytest.mark.slow
 def test_pages_are_limited_in_number_and_size_and_cover_the_log(ledger):
     large = [build_event(-number, data={"text": "x" * 250_000}) for number in range(1, 20)]
     events = [*large, *map(build_event, range(PAGE_ENTRIES + 1))]

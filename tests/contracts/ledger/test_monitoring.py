@@ -141,6 +141,7 @@ def test_a_served_prediction_is_read_once_it_and_its_label_have_arrived(ledger):
     assert read_labels(ledger, by=CANDIDATE) == []
 
 
+@pytest.mark.slow
 def test_a_page_may_end_within_a_commit(ledger):
     rows = range(PAGE_ROWS + 1)
     ledger.append_labels([truth("r", row=row) for row in rows])

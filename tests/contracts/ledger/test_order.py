@@ -4,6 +4,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+import pytest
 from sluice_ledger.records import KpiDefinition, MaturityQuery
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger, LedgerWorld
@@ -45,6 +46,7 @@ def writers(world: LedgerWorld) -> Iterator[list[threading.Thread]]:
         ledger.close()
 
 
+@pytest.mark.slow
 def test_windows_add_up_with_concurrent_writers(world):
     reader = world.open()
     cursor, worse, looks = 0, 0, 0

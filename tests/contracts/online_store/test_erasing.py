@@ -39,6 +39,7 @@ def fill_without_erased():
         api.Client().fill_features()
 
 
+@pytest.mark.slow
 def test_a_store_that_lost_its_data_is_filled_without_erased_subjects(
     shop, url, store, monkeypatch
 ):
@@ -63,6 +64,7 @@ def test_a_store_that_lost_its_data_is_filled_without_erased_subjects(
     assert list_stored(store) == {KEPT}
 
 
+@pytest.mark.slow
 def test_what_a_killed_fill_has_written_is_reported_and_then_deleted(shop, url, store, monkeypatch):
     monkeypatch.setenv(STORE_VARIABLE, url)
     api.Client().fill_features()

@@ -34,6 +34,7 @@ def pay(customer, at, amount, **changes):
     return usual | {"customer_id": customer, "paid_at": at, "amount": amount} | changes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", VIEWS)
 def test_reads_equal_the_oracle_at_any_time_after_the_fill(store, name, monkeypatch):
     monkeypatch.setattr(fill, "BATCH_ROWS", 17)  # the tiles of one key span several batches

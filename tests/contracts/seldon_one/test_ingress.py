@@ -83,6 +83,7 @@ def _answers(client):
         return False
 
 
+@pytest.mark.slow
 def test_requests_are_split_by_weight(ask, upstreams):
     ask(400, predictor(ONE, 75), predictor(TWO, 25))
     assert {path for path, _ in upstreams[ONE].heard} == {"/v2/models/model/infer"}

@@ -22,6 +22,7 @@ def folder(tmp_path_factory):
     return folder
 
 
+@pytest.mark.slow
 def test_every_flight_is_accounted_for_after_the_data_stages(folder):
     project = load_project(folder / "sluice.yaml")
     raw, clean, bad, train, holdout = (folder / f"{name}.parquet" for name in "rcbth")
@@ -44,6 +45,7 @@ def test_every_flight_is_accounted_for_after_the_data_stages(folder):
     assert read_frame(holdout)["time_hour"].min() > read_frame(train)["time_hour"].max()
 
 
+@pytest.mark.slow
 def test_the_tables_are_also_available_as_parquet(folder, tmp_path):
     prepare = runpy.run_path(str(EXAMPLE / "prepare.py"))["prepare"]
 

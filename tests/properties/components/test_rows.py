@@ -5,6 +5,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pandas as pd
+import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from sluice_components.dataset import read_frame, write_frame
@@ -45,6 +46,7 @@ SOUND = {"count": "1", "share": "0.5", "plan": "a", "paid": "true", "at": "2024-
 """One valid row. A table without any is rejected entirely, which other tests cover."""
 
 
+@pytest.mark.slow
 @given(bad_and_good=st.lists(CELLS, max_size=60))
 @settings(max_examples=25, deadline=None)
 def test_every_input_row_is_either_clean_or_quarantined(bad_and_good):
@@ -94,6 +96,7 @@ RULES = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(rows=TABLES, rule=RULES, seed=st.integers(0, 5))
 @settings(max_examples=40, deadline=None)
 def test_the_parts_of_a_split_are_disjoint_and_complete(rows, rule, seed):

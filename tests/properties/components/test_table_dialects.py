@@ -93,6 +93,7 @@ def zipped(content):
     return packed.getvalue()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_a_table_reads_the_same_in_every_dialect(tmp_path, seed):
     dice = random.Random(seed)

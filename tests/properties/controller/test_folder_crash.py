@@ -9,6 +9,7 @@ from support.local.killed import Strike, play
 pytestmark = pytest.mark.stress
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("good", [True, False], ids=["good", "bad"])
 @pytest.mark.parametrize("strike", Strike)
 def test_killing_the_controller_does_not_change_the_outcome(good, strike):

@@ -119,6 +119,7 @@ def find_violation(seed: int) -> tuple[str, set[str]]:
     return "", world.loaded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", SEEDS[::3])
 def test_no_model_gets_a_server_or_requests_without_a_second_person(first) -> None:
     results = {seed: find_violation(seed) for seed in range(first, first + 3)}
@@ -133,6 +134,7 @@ def test_the_property_fails_without_the_rule(monkeypatch) -> None:
     assert find_violation(SEEDS[0])[0]
 
 
+@pytest.mark.slow
 def test_the_property_fails_if_letter_case_makes_a_second_person(monkeypatch) -> None:
     monkeypatch.setattr(approvals, "identify_person", str)
     assert any(find_violation(seed)[0] for seed in SEEDS)

@@ -108,6 +108,7 @@ def test_a_modified_count_is_detected(told, share):
     assert equal.index(False) == number
 
 
+@pytest.mark.slow
 def test_a_full_journal_continues_on_a_new_page(monkeypatch):
     monkeypatch.setattr(journal, "FULL_CHARACTERS", 9_000)
     runs = long_rollout()
@@ -122,6 +123,7 @@ def test_a_full_journal_continues_on_a_new_page(monkeypatch):
     assert alone == replay[-len(alone) :]
 
 
+@pytest.mark.slow
 def test_a_record_that_is_too_long_drops_its_oldest_pages(monkeypatch):
     monkeypatch.setattr(journal, "FULL_CHARACTERS", 9_000)
     monkeypatch.setattr("sluice_operator.controller.recorder.MOST_PAGES", 2)

@@ -27,6 +27,7 @@ def condition(status, kind):
     return next(one for one in status["conditions"] if one["type"] == kind)["status"]
 
 
+@pytest.mark.slow
 def test_a_rollout_is_paused_when_its_traffic_is_edited_repeatedly(storm):
     paused = [status for status in statuses(storm) if "pause" in status]
     assert {status["pause"]["reason"] for status in paused} == {"TrafficDrift"}
@@ -53,6 +54,7 @@ def test_each_reverted_edit_is_reported_with_the_object(storm):
     assert_message(told[0].partition("; ")[0], f"{kind} churn", mask=[r"\(.*\)"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_no_revert_is_reported_without_an_external_edit(version):
     storm = Storm(7, STORIES["abort and retry"], Weather(calm_after=200), version)

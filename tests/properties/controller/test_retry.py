@@ -10,6 +10,7 @@ FIRST = ((0, "wants", V4_BROKEN), (100, "uploads", V4_BROKEN), (110, "asks", "Re
 LATER = ((0, "wants", V1), (15, "wants", V4_BROKEN), *FIRST[1:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("story", [FIRST, LATER], ids=["first model", "candidate"])
 def test_retry_loads_a_package_that_was_uploaded_later(story, version):

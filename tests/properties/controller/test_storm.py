@@ -32,6 +32,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.stress
 @pytest.mark.parametrize(("story", "weather", "version"), CASES)
 def test_no_fault_profile_causes_a_wrong_weight_or_a_stuck_rollout(story, weather, version):

@@ -3,6 +3,7 @@
 import random
 from dataclasses import dataclass, field
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from sluice_core.types import Window
@@ -128,6 +129,7 @@ def change(operator: Operator, step: str, chance: random.Random) -> None:
         fleet.stop(pod)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.integers(0, 2**32), st.lists(st.sampled_from(STEPS), min_size=5, max_size=25))
 # a new pod has its first error in the last scrape during which it still counts as new

@@ -71,6 +71,7 @@ VARIANTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "changes"), list(enumerate(VARIANTS.values())), ids=VARIANTS)
 def test_features_equal_those_of_the_oracle(session, seed, changes):
     start = -2 * DAY if seed % 2 else START  # remainders are negative before 1970
@@ -80,6 +81,7 @@ def test_features_equal_those_of_the_oracle(session, seed, changes):
     assert_agrees(session, make_spec(**changes), case)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("inclusive", [False, True])
 def test_latest_values_are_the_same_with_and_without_an_asof_join(session, inclusive):
     spec = make_spec(known_at=None, aggregates=(), inclusive=inclusive)
@@ -91,6 +93,7 @@ def test_latest_values_are_the_same_with_and_without_an_asof_join(session, inclu
     assert_agrees(other_engine, spec, case)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [2, 40], ids=["empty buckets", "full buckets"])
 def test_views_that_exceed_the_memory_are_computed_in_buckets(monkeypatch, tmp_path, keys):
     case = generate(3, events=1500, rows=600, keys=keys)

@@ -75,6 +75,7 @@ def test_a_class_within_the_margin_expects_no_proof_of_harm(share, lean):
     assert expected(SHIFT, outcomes, 3)[0] <= 1 + ROUNDING
 
 
+@pytest.mark.slow
 def test_a_class_that_appears_late_expects_no_proof_of_harm():
     rare = (0.9, 0.08, 0.02)
     assert expected(SHIFT, classes(rare, rare, 1), 4)[0] <= 1 + ROUNDING
@@ -136,6 +137,7 @@ def slow(stable, mine, requests):
     ]
 
 
+@pytest.mark.slow
 @settings(max_examples=2)
 @given(st.floats(0, 1), st.floats(0, 1), st.floats(0, 1))
 def test_a_candidate_that_is_slower_at_no_edge_expects_no_proof_of_harm(a, b, c):

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sluice_kube.interface import ObjectList
@@ -75,6 +76,7 @@ def versions(store: ObjectCache) -> dict[tuple[str, str], int]:
     return {key: int(b["metadata"]["resourceVersion"]) if b else 0 for key, b in held.items()}
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(truth=truths, steps=st.lists(events | lists, max_size=60))
 def test_the_store_shows_each_object_at_the_newest_reported_version(truth, steps) -> None:
@@ -84,6 +86,7 @@ def test_the_store_shows_each_object_at_the_newest_reported_version(truth, steps
         assert versions(store) == {key: truth.alive(key, model.told[key]) for key in KEYS}
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(truth=truths, steps=st.lists(events | lists, max_size=60))
 def test_the_store_is_correct_after_a_relist_even_without_tombstones(truth, steps) -> None:

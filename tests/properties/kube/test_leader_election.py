@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.kube.election import CALM, Election, Weather
@@ -32,6 +33,7 @@ def befall(election: Election, chance: Random) -> None:
             election.weather = CALM
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_two_never_lead_at_once_and_one_leads_eventually(seed: int) -> None:
@@ -48,6 +50,7 @@ def test_two_never_lead_at_once_and_one_leads_eventually(seed: int) -> None:
     assert election.leader is not None
 
 
+@pytest.mark.slow
 @settings(max_examples=80, deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_clocks_that_jump_forwards_cause_no_second_leader(seed: int) -> None:

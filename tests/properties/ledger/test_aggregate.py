@@ -3,6 +3,7 @@
 from collections import Counter
 from datetime import date
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sluice_ledger.aggregate.aggregator import Aggregator
@@ -101,6 +102,7 @@ def counted(done: list[CommitRows], pair: RevisionPair) -> tuple[int, ...]:
     return tuple(sums)
 
 
+@pytest.mark.slow
 @given(commits())
 def test_pairs_and_arms_sum_to_the_final_true_counts(history):
     done, known, _ = taken_in(history)
@@ -122,6 +124,7 @@ def test_pairs_and_arms_sum_to_the_final_true_counts(history):
         assert waiting == len(both) - len(labelled)
 
 
+@pytest.mark.slow
 @given(commits())
 def test_events_add_up_for_each_revision_that_users_saw(history):
     done, known, _ = taken_in(history)
@@ -137,6 +140,7 @@ def test_events_add_up_for_each_revision_that_users_saw(history):
         assert sum(one.squares for one in sums) == sum(value * value for value in followed)
 
 
+@pytest.mark.slow
 @given(commits())
 def test_sequence_numbers_have_no_gaps(history):
     done, _, last = taken_in(history)

@@ -75,6 +75,7 @@ def replayed(history: list[Prediction | Label | str], open_: Callable[[], FullLe
     assert answers == [whole_arm.total, whole_arm.wrong]
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(histories())
 def test_windows_sum_to_a_single_final_query(history):

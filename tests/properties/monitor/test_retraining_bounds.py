@@ -151,6 +151,7 @@ class Storm(ScriptedLauncher):
         self.run_pass(self.chance.randrange(2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_no_injected_fault_exceeds_a_limit_or_leaves_a_run_stuck(seed: int) -> None:
     storm = Storm(seed)

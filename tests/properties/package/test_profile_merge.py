@@ -42,6 +42,7 @@ def exact_part(profile):
     return plain
 
 
+@pytest.mark.slow
 @given(st.lists(rows, min_size=1, max_size=5))
 @settings(max_examples=60, deadline=None)
 def test_merged_parts_equal_the_whole_exactly(parts):
@@ -77,6 +78,7 @@ def counted(values):
     return CategorySketch.from_counts(dict(zip(texts, counts.tolist(), strict=True)), missing=0)
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.floats(-1e300, 1e300).filter(lambda x: x == 0 or abs(x) > 1e-300), min_size=1),
     st.floats(0, 1),
@@ -89,6 +91,7 @@ def test_a_quantile_is_within_the_stated_relative_error(values, share):
     assert sketch.relative_error <= 1 / 128
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.floats(-1e6, 1e6), max_size=30), min_size=1, max_size=4))
 @settings(max_examples=100, deadline=None)
 def test_merged_moments_are_those_of_the_whole_up_to_rounding(parts):

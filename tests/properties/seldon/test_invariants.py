@@ -244,6 +244,7 @@ def stands(story):
     assert world.engine().pending_work(picture) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("isolation", list(Isolation))
 @pytest.mark.parametrize("version", ["2.6.0", "2.10.2"])
 @THOROUGH
@@ -253,12 +254,14 @@ def test_the_invariants_hold_for_seldon_2(version, isolation, events):
     stands(tell(SeldonWorld(manner=manner, backend=Backend(isolation=isolation)), events))
 
 
+@pytest.mark.slow
 @THOROUGH
 @given(events=st.lists(EVENTS, max_size=25))
 def test_the_invariants_hold_for_seldon_1(events):
     stands(tell(SeldonWorld(dialect=V1, manner=Manner(load_seconds=1.5)), events))
 
 
+@pytest.mark.slow
 @THOROUGH
 @given(events=st.lists(st.tuples(st.booleans(), pictures()), min_size=1, max_size=12))
 def test_two_operators_never_restore_older_desired_traffic(events):

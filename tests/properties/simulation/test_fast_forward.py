@@ -114,6 +114,7 @@ def as_decided(status: Status) -> Status:
     return replace(status, gates=gates, message=without_bounds(status.message), history=())
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None, phases=[Phase.explicit, Phase.reuse, Phase.generate])
 @given(plans(), BEHAVIOURS, TRAFFICS, st.integers(0, 1000))
 def test_skipping_polls_gives_the_same_decisions_as_polling_every_time(

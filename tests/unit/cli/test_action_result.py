@@ -93,6 +93,7 @@ def undo(laptop: SimulatedLaptop, *options: str) -> str:
     return outcomes[result.returncode, created, "RepeatedUndo" in result.stderr]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second", "restored"),
     [
@@ -121,6 +122,7 @@ def test_an_undo_is_refused_while_the_first_is_moving_traffic(laptop) -> None:
     assert undo(laptop) == "refused"
 
 
+@pytest.mark.slow
 def test_a_promotion_after_an_undo_can_be_undone(laptop) -> None:
     promote(laptop, "2", Phase.HEALTHY)
     assert undo(laptop) == "requested"

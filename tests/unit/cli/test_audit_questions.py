@@ -52,6 +52,7 @@ def list_models(answer) -> list[tuple]:
     ]
 
 
+@pytest.mark.slow
 def test_the_inventory_names_the_model_its_owner_and_its_class(site):
     answer = ask(site.folder, "inventory")
     assert (list_models(answer), answer["gaps"]) == ([("churn/2", 100, [OWNER, VALIDATOR])], [])
@@ -132,6 +133,7 @@ def test_an_unapproved_stable_model_without_a_digest_is_named(tmp_path):
     assert "`" not in found["reason"]
 
 
+@pytest.mark.slow
 def test_every_kind_of_exception_is_listed_once(site):
     laptop = continue_at(site).deploy("3")
     laptop.decide("3", RESPONDER, None, "Override", expires="2026-01-01T04:00:00Z", reason="Outage")

@@ -70,6 +70,8 @@ from support.servers.object_store import object_store
 from support.serving.process import free_ports
 from werkzeug import Request, Response
 
+pytestmark = pytest.mark.slow
+
 MODEL = "late-trips"
 MANIFEST = """\
 apiVersion: sluice.dev/v1alpha1

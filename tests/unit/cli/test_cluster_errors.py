@@ -77,6 +77,7 @@ def test_a_batch_in_the_wrong_namespace_reports_the_right_one(cluster):
     assert_error(fail(cluster, f"{PREDICT} -n shpo"), "NotInstalled", "`-n shop`", "--registry")
 
 
+@pytest.mark.slow
 def test_a_batch_with_an_unknown_model_refers_to_the_registry_of_the_cluster(cluster, tmp_path):
     (tmp_path / "mlflow").mkdir()
     with mlflow_in_process(tmp_path / "mlflow") as app, serve_wsgi(app) as url:

@@ -57,6 +57,7 @@ def read(address):
     return contents
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path",
     [

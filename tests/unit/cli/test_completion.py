@@ -32,6 +32,7 @@ def bash(tmp_path_factory):
             screen.command.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("typed", "rest"),
     [

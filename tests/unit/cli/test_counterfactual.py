@@ -69,6 +69,7 @@ def retreat_by(gate: str, folder: Path) -> ReplayedDecision:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gate", GATES)
 def test_a_rollback_by_a_table_gate_reports_what_would_have_prevented_it(gate, tmp_path):
     replayed = retreat_by(gate, tmp_path)
@@ -77,6 +78,7 @@ def test_a_rollback_by_a_table_gate_reports_what_would_have_prevented_it(gate, t
     assert_message("\n".join(told), gate, *WHAT[gate])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gate", GATES)
 def test_one_count_less_than_reported_gives_the_same_decision(gate, tmp_path):
     replayed = retreat_by(gate, tmp_path)
@@ -157,6 +159,7 @@ def test_changing_the_main_edge_also_changes_the_arm():
     assert_message(change.describe(1), 1, 0.25)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 50), min_size=1).filter(any), st.data())
 def test_no_apportioned_part_exceeds_its_weight(weights, data):
     count = data.draw(st.integers(0, sum(weights)))

@@ -208,6 +208,7 @@ def test_an_unavailable_store_makes_the_receipt_incomplete_until_a_second_run(sh
     assert erase(shop, ANN, "--yes")["status"] == "Complete"
 
 
+@pytest.mark.slow
 def test_features_stay_erased_after_a_restore_and_in_a_new_store_until_an_undo(shop):
     client, home = api.Client(), shop / ".sluice"
     client.fill_features()

@@ -50,6 +50,7 @@ def deploy(folder, stable):
     home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"]})
 
 
+@pytest.mark.slow
 def test_slow_listing_does_not_make_a_view_stale(shop, monkeypatch):
     run(shop, "fill", "--at", NOON)
     clock = [int(datetime.fromisoformat(NOON).timestamp()) * 10**6]
@@ -64,6 +65,7 @@ def test_slow_listing_does_not_make_a_view_stale(shop, monkeypatch):
     assert [view.state for view in api.Client().features()] == ["ok", "ok"]
 
 
+@pytest.mark.slow
 def test_views_are_listed_filled_and_read(shop):
     assert [(one["name"], one["state"]) for one in run(shop)] == [
         ("profile", "missing"),
@@ -86,6 +88,7 @@ def test_views_are_listed_filled_and_read(shop):
     assert [one["state"] for one in run(shop, "fill", "spending")] == ["ok"]
 
 
+@pytest.mark.slow
 def test_a_fresh_copy_of_expired_events_is_reported(shop):
     run(shop, "fill", "spending", "--at", NOON)
     assert sluice(shop, "features", "get", "customer=1", "--at", NOON).stderr == ""
@@ -118,6 +121,7 @@ def test_a_deployed_model_keeps_its_views_after_the_project_changes(shop, tmp_pa
     assert [one["used_by"] for one in run(shop)] == [["sluice.yaml", "fraud (stable)"]] * 2
 
 
+@pytest.mark.slow
 def test_another_project_cannot_overwrite_a_view_with_its_own_file(shop, tmp_path):
     other, store = write_project(tmp_path / "other"), f"--store=sqlite:///{tmp_path}/shared.db"
     run(shop, "fill", "profile", store)
@@ -152,6 +156,7 @@ def test_a_repeated_fill_survives_a_failure_and_reports_late_events(shop, capsys
     assert ("view spending: " in failure, "set `known_at`" in late) == (True, True)
 
 
+@pytest.mark.slow
 def test_forget_also_deletes_the_logged_rows_of_the_entity(shop):
     run(shop, "fill")
     with SqliteLedger(shop / ".sluice" / "ledger.db") as ledger:
@@ -195,6 +200,7 @@ def test_the_python_api_reads_and_erases_an_entity(shop, capsys):
         assert expected in fail(shop, *words)
 
 
+@pytest.mark.slow
 def test_views_are_exported_to_feast(shop):
     files = run(shop, "export")
     assert files == {name: f"feature_repo/data/{name}.parquet" for name in ("spending", "profile")}
@@ -221,6 +227,7 @@ def test_an_export_leaves_out_erased_and_forgotten_entities(shop, tmp_path):
     assert "cannot read the list of erased subjects" in fail(shop, "export")
 
 
+@pytest.mark.slow
 def test_an_export_finds_subjects_that_were_erased_before_any_fill(shop):
     Home(root=shop / ".sluice").create()
     api.Client().erase([1, "ann"])

@@ -23,6 +23,7 @@ print([name for name in {(*SLOW, "rich")} if name in sys.modules])
 """
 
 
+@pytest.mark.slow
 def test_no_slow_module_is_imported_before_a_command_runs():
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True

@@ -50,6 +50,7 @@ def sluice(folder: Path, runs: list[dict], *words: str) -> "subprocess.Completed
     return command_line.sluice(folder, "rollout", *words, "-f", "run.yaml")
 
 
+@pytest.mark.slow
 def test_a_record_from_a_cluster_replays_from_a_file(tmp_path, bad):
     done = sluice(tmp_path, bad, "replay")
     assert done.returncode == 0, done.stderr
@@ -168,6 +169,7 @@ def where(folder: Path, runs: list[dict]) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_a_number_or_a_time_selects_one_decision(tmp_path, good):
     by_number = json.loads(sluice(tmp_path, good, "explain", "--at", "9", "-o", "json").stdout)
     (decision,) = by_number["decisions"]
@@ -179,6 +181,7 @@ def test_a_number_or_a_time_selects_one_decision(tmp_path, good):
     assert_error(lost.stderr, "InvalidTimestamp", "--at", "soon")
 
 
+@pytest.mark.slow
 def test_the_page_shows_weight_and_evidence_over_time(tmp_path, good):
     done = sluice(tmp_path, good, "explain", "--html", "page.html")
     assert done.returncode == 0, done.stderr

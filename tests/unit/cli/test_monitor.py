@@ -195,6 +195,7 @@ def test_monitor_findings_are_shown_and_user_actions_reach_the_monitor(tmp_path)
     assert any("Closed" in text and " ann" in text for text in re.split("<[^>]*>", page))
 
 
+@pytest.mark.slow
 def test_watching_shows_a_change_and_ends_with_ctrl_c(home):
     program = str(Path(sys.executable).with_name("sluice"))
     with Screen([program, "monitor", "churn", "--watch", "--home", str(home.root)]) as screen:

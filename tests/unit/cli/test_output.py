@@ -43,17 +43,20 @@ def plan(tmp_path):
     return tmp_path
 
 
+@pytest.mark.slow
 def test_a_plan_has_full_gate_names_and_no_frames(plan):
     text = piped(plan, "rollout", "plan", "-f", "churn.yaml")
     assert any(line.startswith(LONG) and line.rstrip().endswith("file") for line in _lines(text))
     assert not FRAME & set(text)
 
 
+@pytest.mark.slow
 def test_an_explicit_width_is_respected(plan):
     text = piped(plan, "rollout", "plan", "-f", "churn.yaml", COLUMNS="60")
     assert max(map(len, _lines(text))) <= 60
 
 
+@pytest.mark.slow
 def test_a_rollout_has_a_line_for_each_revision(tmp_path):
     laptop = SimulatedLaptop.at(tmp_path / "home")
     uri = "models:/the-customers-who-may-leave-within-the-next-three-months-of-the-year/17"
@@ -64,6 +67,7 @@ def test_a_rollout_has_a_line_for_each_revision(tmp_path):
     assert not FRAME & set(text)
 
 
+@pytest.mark.slow
 def test_a_package_is_printed_on_one_line(tmp_path):
     folder = tmp_path / ("a-folder-with-a-long-name" * 5) / "[bold]"
     loan_package(folder)

@@ -44,6 +44,7 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.slow
 def test_drift_is_reported_in_text_html_and_json(run, tmp_path):
     line = find_line(run("predict model in.csv -o out.csv --exit-code"), "out.csv")
     assert find_numbers(line) == [500, 500, 0]
@@ -61,6 +62,7 @@ def test_a_batch_with_all_rows_rejected_fails(run, tmp_path):
     assert "InputDrift unknown" in said
 
 
+@pytest.mark.slow
 def test_an_alias_is_written_as_its_version_and_its_digest_is_checked(run, tmp_path):
     client = connect(f"sqlite:///{tmp_path}/build/sluice/mlflow.db")
     client.create_registered_model("loans")
@@ -76,6 +78,7 @@ def test_an_alias_is_written_as_its_version_and_its_digest_is_checked(run, tmp_p
     assert_error(run("predict models:/loans/3 in.csv -o out.csv", status=1), "ModelVersionNotFound")
 
 
+@pytest.mark.slow
 def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, tmp_path):
     home, model = Home(root=tmp_path / ".sluice"), {"uri": str(tmp_path / "model")}
     home.create()
@@ -115,6 +118,7 @@ def test_the_output_with_some_labels_filled_in_is_a_valid_label_file(run, tmp_pa
     assert_line(said, "labels.csv:4", "request_id")
 
 
+@pytest.mark.slow
 def test_the_pipeline_writes_what_the_command_writes(run, tmp_path):
     options = "--keep age,late --source skip=0 --source max_unpacked=2GiB --json"
     direct = run(f"predict model old.csv -o a.csv {options}")
@@ -145,6 +149,7 @@ def test_the_step_is_never_cached_and_its_pod_has_what_it_needs(run, tmp_path):
     assert pod["automountServiceAccountToken"]
 
 
+@pytest.mark.slow
 def test_kubeflow_runs_a_batch_and_keeps_one_schedule_for_each_target(run, tmp_path):
     with kubeflow_double() as double:
         (tmp_path / "cluster.yaml").write_text(

@@ -53,6 +53,7 @@ def test_a_started_run_is_reported_with_its_url(double, project) -> None:
     assert started["service_account"] == "pipeline-runner"
 
 
+@pytest.mark.slow
 def test_a_retry_follows_the_run_with_its_key_unless_that_has_failed(double, project) -> None:
     def start(key: str) -> str:
         options = PipelineOptions(file=project, settings=None)
@@ -111,6 +112,7 @@ def test_a_token_that_expires_while_waiting_shows_how_to_reattach(
     assert_line(done.stderr, f"sluice train --cluster --run {started}", mask=[started])
 
 
+@pytest.mark.slow
 def test_the_uploaded_pipeline_equals_the_compile_output(double, project) -> None:
     run("train", "--cluster", "-f", str(project), "--no-wait")
     text = run("pipeline", "compile", "-f", str(project)).stdout
@@ -119,6 +121,7 @@ def test_the_uploaded_pipeline_equals_the_compile_output(double, project) -> Non
     assert uploaded["pipeline_spec"] == {"pipeline_spec": whole[0], "platform_spec": whole[1]}
 
 
+@pytest.mark.slow
 def test_compile_writes_objects_for_kubectl(project, tmp_path) -> None:
     to = tmp_path / "objects.yaml"
     run("pipeline", "compile", "-f", str(project), "--objects", "--to", str(to))
@@ -183,6 +186,7 @@ def test_conflicting_run_options_are_refused(project, words) -> None:
     assert done.exit_code == 2
 
 
+@pytest.mark.slow
 def test_raw_data_is_uploaded_to_the_storage_base(project, tmp_path, monkeypatch) -> None:
     with object_store(tmp_path / "store") as store:
         (store.root / "raw").mkdir()

@@ -18,6 +18,8 @@ from support.messages import assert_message
 from support.models.package_making import made, trip_project
 from typer.testing import CliRunner
 
+pytestmark = pytest.mark.slow
+
 NAME = "late-trips"
 CHANGES = (
     {},

@@ -50,6 +50,7 @@ def test_an_action_stays_pending_while_sluice_is_not_running(laptop):
     assert_message(kept.stderr, "`sluice up`")
 
 
+@pytest.mark.slow
 def test_a_damaged_object_hides_no_others_from_a_list(laptop):
     home = laptop.home.root
     (file,) = home.rglob(f"modeldeployments/*/{NAME}.json")

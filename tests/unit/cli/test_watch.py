@@ -59,6 +59,7 @@ def test_watching_continues_while_a_model_server_starts(phase, failed, over):
     assert is_over({"phase": phase, "stable": "churn-1", "failed": failed}) is over
 
 
+@pytest.mark.slow
 def test_watching_continues_while_one_candidate_replaces_another(laptop):
     laptop.wants("1").until(Phase.HEALTHY).wants("2").until(Phase.PROGRESSING).wants("3")
     views = []

@@ -24,6 +24,7 @@ def view(tmp_path):
     return OnlineView(spec=oracle.make_spec(), source=source, base=str(tmp_path))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, {"inclusive": True, "tile": oracle.HOUR}])
 def test_the_newest_row_at_any_time_has_the_values_of_the_view(tmp_path, view, changes):
     spec = oracle.make_spec(**changes)
@@ -65,6 +66,7 @@ def test_a_lookup_table_has_one_row_per_key_and_names_stay_text(tmp_path, view):
     assert {name, "my_plans"} <= {one.value for one in nodes if isinstance(one, ast.Constant)}
 
 
+@pytest.mark.slow
 def test_a_failed_export_keeps_the_earlier_one_and_the_settings(tmp_path, view):
     folder = tmp_path / "feast"
     export_views([view], folder)

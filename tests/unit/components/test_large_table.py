@@ -35,6 +35,8 @@ from support.ledger.review_rows import review_row
 from support.messages import assert_message, raises
 from support.models.stages import build_project, run_stages
 
+pytestmark = pytest.mark.slow
+
 _RANDOM = np.random.default_rng(0)
 ROWS = pd.DataFrame({"x": _RANDOM.normal(size=2000), "shop": _RANDOM.choice(["a", "b"], 2000)})
 ROWS["y"] = (ROWS["x"] + _RANDOM.normal(size=2000) > 1).astype(int)

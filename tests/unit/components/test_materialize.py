@@ -3,6 +3,7 @@
 import runpy
 from dataclasses import replace
 
+import pytest
 from kfp import compiler
 from kfp.dsl import Artifact, Model
 from sluice_components.environment import source_digest
@@ -24,6 +25,7 @@ def test_the_step_fills_the_views_of_a_package(tmp_path, monkeypatch):
         assert [store.status(spec).keys for spec in project.view_specs] == [2, 1]
 
 
+@pytest.mark.slow
 def test_a_new_version_is_filled_if_the_pipeline_has_a_store(tmp_path, monkeypatch, caplog):
     project = load_project(write_project(tmp_path / "shop") / "sluice.yaml")
     package = Model(uri=str(write_package(tmp_path / "package", project)))

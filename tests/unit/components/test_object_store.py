@@ -51,12 +51,14 @@ def upload(folder):
     upload_file(find_files(str(folder / "loans.csv"))[0], "s3://data/loans.csv")
 
 
+@pytest.mark.slow
 def test_a_custom_endpoint_gets_no_checksum_headers_by_default(store, tmp_path):
     upload(tmp_path)
     assert "x-amz-date" in store.headers
     assert not {name for name in store.headers if "checksum" in name}
 
 
+@pytest.mark.slow
 def test_checksums_are_sent_when_configured(store, tmp_path, monkeypatch):
     monkeypatch.setenv(CHECKSUMS[0], "when_supported")
     upload(tmp_path)

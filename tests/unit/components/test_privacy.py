@@ -43,6 +43,7 @@ def read_index(folder):
     return SubjectIndex.parse((folder / "out" / "subjects").read_bytes())
 
 
+@pytest.mark.slow
 @ENGINES
 def test_the_table_equals_that_of_sources_without_the_erased_subject(tmp_path, engine):
     expected = ingest(write_people(tmp_path / "without", without=ERASED))

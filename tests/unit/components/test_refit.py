@@ -28,6 +28,8 @@ from sluice_pipelines.verification import make_again
 from support.messages import raises
 from support.models.stages import FILES, build_project, run_stages
 
+pytestmark = pytest.mark.slow
+
 DAYS = pd.date_range("2024-01-01", periods=300)
 SHIFT, FUTURE = DAYS[265], DAYS[290]
 

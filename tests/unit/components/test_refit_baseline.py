@@ -32,6 +32,7 @@ def build_reference(folder, task, shift):
     return Reference.from_package(ModelPackage.open(run_stages(project, rows, folder).folder))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shift", [False, True])
 @pytest.mark.parametrize("task", ["Regressor", "Classifier"])
 def test_only_a_shift_within_the_holdout_outdates_the_baseline(tmp_path, task, shift):

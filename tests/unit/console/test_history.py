@@ -59,6 +59,7 @@ def run_command(site, text: str):
     return json.loads(done.stdout)
 
 
+@pytest.mark.slow
 def test_the_history_has_the_attempts_models_metrics_and_people(site, console):
     response = console.get(PAGE)
     page = Html(response)
@@ -102,6 +103,7 @@ def test_the_history_keeps_the_recent_past_without_the_ledger_and_the_registry(s
     assert "cannot be read" in Html(console.get("/audit"))["problem"]
 
 
+@pytest.mark.slow
 def test_expired_attempts_come_from_the_log_but_not_those_of_a_deleted_deployment(
     console, tmp_path
 ):
@@ -123,6 +125,7 @@ def test_expired_attempts_come_from_the_log_but_not_those_of_a_deleted_deploymen
     assert "churn/4 was stable for" in page["served"]
 
 
+@pytest.mark.slow
 def test_an_undone_promotion_is_one_attempt_but_its_model_did_serve(console, tmp_path):
     laptop = AuditedLaptop.at(tmp_path / ".sluice").deploy("1").until_stable("1")
     laptop.deploy("2", rollback={"bake": "10m"}).until(Phase.PROGRESSING)

@@ -271,6 +271,7 @@ def shop(tmp_path, monkeypatch):
     return home
 
 
+@pytest.mark.slow
 def test_views_equal_those_of_the_command_and_survive_a_store_outage(shop, monkeypatch):
     profile, spending = run_json(shop, "features")
     key = f"view-{spending['digest'].removeprefix('sha256:')[:12]}"

@@ -29,6 +29,7 @@ def laptop(tmp_path):
     return SimulatedLaptop.at(tmp_path / ".sluice")
 
 
+@pytest.mark.slow
 def test_every_screen_opens_before_a_first_attempt_has_ended(laptop, console):
     laptop.wants("1", Behaviour(broken="out of memory"))
     with hold_lock(laptop.home):

@@ -39,6 +39,7 @@ def list_names(response) -> list[str]:
     return re.findall(r'id="deployment-default\.([^"]+)"', response.text)
 
 
+@pytest.mark.slow
 def test_what_needs_a_person_is_listed_by_urgency_with_a_link_to_act(site):
     response = site[0].get("/")
     found = re.findall(r'<li id="(need-[^"]+)">.*?href="([^"]+)"', response.text, re.DOTALL)
@@ -108,6 +109,7 @@ def test_an_invalid_address_is_refused(site, query, status):
     assert "cause" in site[0].read(f"/?{query}", status)
 
 
+@pytest.mark.slow
 def test_long_lists_are_paged_and_links_keep_the_filters(fleet, tmp_path):
     with serve(tmp_path, [fleet["routing"]]) as (console, home):
         for number in range(ROWS_PER_PAGE + 1):

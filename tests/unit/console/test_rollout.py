@@ -62,6 +62,7 @@ def change_status(laptop, **fields):
     laptop.home.objects.replace_status(MODEL_DEPLOYMENT, body | {"status": body["status"] | fields})
 
 
+@pytest.mark.slow
 def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
     def read():
         return console.read(ADDRESS)["status"]
@@ -98,6 +99,7 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
     console.read(f"{ADDRESS}?attempt=3", 404)
 
 
+@pytest.mark.slow
 def test_numbers_equal_the_cli_and_survive_the_next_attempt(serving, console):
     start(serving, "2", FAILING, WAIT, [LATENCY, ERRORS]).until(Phase.ROLLED_BACK)
     view, page = read_view(serving.home, NAME), console.read(ADDRESS)
@@ -132,6 +134,7 @@ def test_a_stopped_installation_shows_the_last_rollback_and_its_own_start_comman
     assert find_workspace(target) == Path("models")
 
 
+@pytest.mark.slow
 def test_each_decision_opens_the_explanation_that_the_cli_gives(serving, console):
     serving.wants("2", FAILING).until(Phase.ROLLED_BACK)
     target = Target(home=serving.home.root)
@@ -146,6 +149,7 @@ def test_each_decision_opens_the_explanation_that_the_cli_gives(serving, console
     console.read(f"{ADDRESS}/decision?attempt=2&at=2020-01-01T00:00:00Z", 404)
 
 
+@pytest.mark.slow
 def test_a_long_record_is_refined_in_parts_and_its_gaps_stay_gaps(serving, console, monkeypatch):
     monkeypatch.setattr(operator_journal, "FULL_CHARACTERS", 7500)
     monkeypatch.setattr(recorder, "MOST_PAGES", 1)

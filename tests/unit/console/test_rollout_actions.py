@@ -56,6 +56,7 @@ def list_verbs(laptop):
     return [one["spec"]["verb"] for one in laptop.home.rollouts.actions(NAME)]
 
 
+@pytest.mark.slow
 def test_each_state_offers_the_actions_that_apply(laptop, console):
     running = {"promote-full", "abort"}
     journey = [
@@ -99,6 +100,7 @@ def test_a_bypass_lists_the_unproven_gates_and_requires_a_reason(laptop, console
     assert list_verbs(laptop) == []
 
 
+@pytest.mark.slow
 def test_identical_requests_to_two_consoles_make_one_action(laptop, console):
     page = confirm(console, "skip")
     with open_console(Target(home=laptop.home.root)) as replica, reconcile_in_background(laptop):
@@ -121,6 +123,7 @@ def test_a_step_is_not_ended_twice_by_a_pending_or_an_earlier_action(laptop, con
     assert list_verbs(laptop) == ["SkipStep"]
 
 
+@pytest.mark.slow
 def test_a_page_for_an_earlier_attempt_or_revision_changes_nothing(laptop, console):
     page, address = confirm(console, "abort"), list_offers(console)["abort"]
     laptop.ask(ActionVerb.ABORT, "2")
@@ -154,6 +157,7 @@ def test_abort_works_with_a_damaged_record(laptop, console, field):
     assert laptop.run(2).home.rollouts.find(NAME)["status"]["rejected"] == [revision_name("2")]
 
 
+@pytest.mark.slow
 def test_a_skip_does_not_end_the_next_step_if_its_own_ends_first(laptop, console):
     start(laptop, "2", HEALTHY, [STEPS[0], {"pause": {"duration": "5s"}}, *STEPS[2:]], GATES).run(1)
     console.submit(confirm(console, "skip"), "confirm", reason="Looks fine")

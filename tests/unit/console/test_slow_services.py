@@ -70,6 +70,7 @@ def get_once(console, path):
     return httpx.Client.get(console, path)
 
 
+@pytest.mark.slow
 def test_pages_show_their_other_parts_and_abort_works(laptop, console, hang):
     paths = [HISTORY, "/audit", f"{ADDRESS}/review"] * 4
     with ThreadPoolExecutor(4) as tabs:

@@ -53,6 +53,7 @@ def test_an_unknown_script_is_rejected_with_the_available_ones(bench: Path) -> N
     assert "unit/hold: no such benchmark; there are unit/fails, unit/holds" in done.stderr
 
 
+@pytest.mark.slow
 def test_every_benchmark_is_listed_in_the_readme() -> None:
     names = run(ROOT / "bench", "--list").stdout.split()
     assert len(names) >= 5

@@ -94,6 +94,7 @@ def test_a_rollout_of_an_example_is_accepted(path: Path) -> None:
     load(path)
 
 
+@pytest.mark.slow
 def test_the_operator_readme_example_runs_a_rollout() -> None:
     code = only("operator/README.md").text
     done = run_code(code, ROOT)

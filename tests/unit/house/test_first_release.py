@@ -103,6 +103,7 @@ def list_columns(version):
     return [one | {"description": ""} for one in version.get("additionalPrinterColumns", [])]
 
 
+@pytest.mark.slow
 def test_every_kind_has_its_names_columns_and_fields(charts):
     definitions = [name for name in charts if "/operator/files/definitions/" in name]
     assert len(definitions) == 5

@@ -23,6 +23,7 @@ def test_a_missing_name_fails():
         assert_message("unknown field", "margin")
 
 
+@pytest.mark.slow
 def test_pruning_keeps_the_snapshots_of_a_test_that_fails(tmp_path):
     test = tmp_path / "test_one.py"
     command = [sys.executable, "-m", "pytest", "--snapshot-update", test]

@@ -1,5 +1,6 @@
 """Every test is in exactly one tier, and the fast tier cannot start a server by accident."""
 
+import re
 import subprocess
 import sys
 
@@ -20,6 +21,9 @@ def test_plain(slow): ...
 
 @pytest.mark.integration
 def test_marked(): ...
+
+@pytest.mark.slow
+def test_heavy(): ...
 """
 
 
@@ -33,8 +37,11 @@ def test_the_folders_of_the_tiers_exist():
     assert [folder for folder in folders if not (ROOT / "tests" / folder).is_dir()] == []
 
 
-@pytest.mark.parametrize(("tier", "name"), [("fast", "test_plain"), ("integration", "test_marked")])
-def test_a_tier_runs_its_own_tests_and_reports_the_slowest(tier, name, tmp_path):
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("tier", "names"), [("fast", {"test_plain"}), ("integration", {"test_marked", "test_heavy"})]
+)
+def test_a_tier_runs_its_own_tests_and_reports_the_slowest(tier, names, tmp_path):
     (tmp_path / "test_sample.py").write_text(SAMPLE)
     plugins = ("-p", "support.tiers", "-p", "support.timing")
     done = subprocess.run(
@@ -45,8 +52,8 @@ def test_a_tier_runs_its_own_tests_and_reports_the_slowest(tier, name, tmp_path)
         text=True,
         check=True,
     )
-    assert "1 passed, 1 deselected" in done.stdout
-    assert f"test_sample.py::{name}" in done.stdout
+    assert f"{len(names)} passed, {3 - len(names)} deselected" in done.stdout
+    assert set(re.findall(r"test_sample.py::(test_\w+)", done.stdout)) == names
     assert ("test_sample.py::slow" in done.stdout) == (tier == "fast")
 
 

@@ -159,6 +159,7 @@ def test_the_mlflow_server_version_matches_its_clients() -> None:
     assert served == asked != []
 
 
+@pytest.mark.slow
 def test_no_secret_and_no_build_output_gets_into_a_context() -> None:
     inside = [path.relative_to(ROOT).as_posix() for path in files()]
     assert not any(is_in_context(name) for name in inside if name.startswith(("tests/", "docs/")))

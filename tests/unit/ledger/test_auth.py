@@ -83,6 +83,7 @@ def run(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]"
     )
 
 
+@pytest.mark.slow
 def test_the_command_prints_a_token_and_its_entry(path):
     token, line = run("token", "auditor", "audit").stdout.splitlines()
     found = TokenStore(write(path, json.loads(line))).find_entry(token)
@@ -90,6 +91,7 @@ def test_the_command_prints_a_token_and_its_entry(path):
     assert (found.name, found.scopes) == ("auditor", (Scope.AUDIT,))
 
 
+@pytest.mark.slow
 def test_a_service_with_invalid_settings_reports_them_and_exits(path):
     done = run(SLUICE_LEDGER_DATABASE="mysql://x", SLUICE_LEDGER_TOKENS_FILE=str(path))
     assert done.returncode == 1

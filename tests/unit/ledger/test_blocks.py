@@ -94,6 +94,7 @@ def select(path, query):
         return connection.execute(query).fetchall()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_small_blocks_leave_the_ledger_as_their_rows_do(tmp_path, seed):
     fill(tmp_path / "blocks", seed, SqliteLedger.append_blocks)
@@ -101,6 +102,7 @@ def test_small_blocks_leave_the_ledger_as_their_rows_do(tmp_path, seed):
     assert dump(tmp_path / "blocks") == dump(tmp_path / "rows")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_packed_predictions_count_like_rows_in_every_query(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(predictions, "MIN_PACKED_ROWS", 2)

@@ -114,6 +114,7 @@ def test_a_corrupt_segment_ships_its_valid_records_and_is_set_aside(world, caplo
     assert_message(message, mask=[re.escape(segment.name)])
 
 
+@pytest.mark.slow
 def test_shipping_resumes_when_the_ledger_disk_has_space_again(tmp_path):
     """A file size limit simulates the full disk. The spool's segments stay below it."""
     program = """

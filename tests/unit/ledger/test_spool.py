@@ -140,6 +140,7 @@ def test_a_segment_set_aside_is_kept_but_not_returned(tmp_path):
     assert [path.suffix for path in tmp_path.iterdir()] == [".damaged"]
 
 
+@pytest.mark.slow
 def test_a_full_disk_is_an_error_that_names_the_folder_and_keeps_what_was_there(tmp_path):
     writer = child(
         """

@@ -91,6 +91,7 @@ def test_a_database_of_another_application_is_rejected(tmp_path):
         SqliteLedger(path)
 
 
+@pytest.mark.slow
 def test_a_full_disk_loses_nothing_and_writes_resume_when_there_is_space(tmp_path):
     """A file size limit simulates the full disk, and SQLite hits it in its own writes."""
     program = """

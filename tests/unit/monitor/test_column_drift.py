@@ -42,6 +42,7 @@ def watch(rng, test, means, rows=500, state=None):
     return np.array(alarms), state
 
 
+@pytest.mark.slow
 def test_a_small_shift_is_found_in_many_rows_and_stays_an_alarm(rng):
     alarms, _ = watch(rng, train(rng, np.zeros(500)), [0] * 200 + [0.05] * 400)
     assert not alarms[:200].any()
@@ -54,6 +55,7 @@ def test_a_change_below_the_minimum_size_raises_no_alarm_however_certain(rng):
     assert not watch(rng, replace(test, min_size=0.05), [0.1] * 5, rows=50_000)[0].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", [2, 200])
 def test_a_cycle_that_training_has_seen_is_no_alarm_but_a_smaller_lasting_shift_is(rng, rows):
     alarms, _ = watch(rng, train(rng, daily(2400), rows), [*daily(240), *daily(240) + 0.5])
@@ -61,6 +63,7 @@ def test_a_cycle_that_training_has_seen_is_no_alarm_but_a_smaller_lasting_shift_
     assert alarms[-1]
 
 
+@pytest.mark.slow
 def test_a_cycle_unknown_from_training_is_learned_and_passed_to_the_next_model(rng):
     alarms, state = watch(rng, train(rng, daily(480), has_time=False), daily(240))
     assert alarms[:24].any()
@@ -70,6 +73,7 @@ def test_a_cycle_unknown_from_training_is_learned_and_passed_to_the_next_model(r
     assert not watch(rng, successor, daily(72), state=successor.start(kept))[0].any()
 
 
+@pytest.mark.slow
 def test_a_winter_is_no_alarm_in_a_column_that_swings_widely_but_an_unseen_range_is(rng):
     year = np.concatenate([2 * daily(240) + season for season in (-4, 0, 4, 0)])
     strict = train(rng, year, has_time=False)
@@ -93,6 +97,7 @@ def test_a_daily_fault_is_not_learned_as_a_cycle(rng):
     assert not alarms[19::24].any()
 
 
+@pytest.mark.slow
 def test_a_slow_trend_is_not_learned_as_a_cycle(rng):
     alarms, _ = watch(rng, train(rng, daily(480)), daily(1440) + np.linspace(0, 0.6, 1440))
     assert alarms[-240:].all()
@@ -147,6 +152,7 @@ def test_the_same_customers_every_night_are_no_more_evidence_than_once(rng):
     assert alarms[-1]
 
 
+@pytest.mark.slow
 def test_ten_rows_of_each_user_count_as_one(rng):
     windows = (np.repeat(rng.normal(mean, size=50), 10) for mean in [0] * 600 + [0.5] * 10)
     alarms = feed(train(rng, np.zeros(500)), windows, 60)
@@ -154,6 +160,7 @@ def test_ten_rows_of_each_user_count_as_one(rng):
     assert alarms[-1]
 
 
+@pytest.mark.slow
 def test_noise_does_not_lift_a_change_over_the_minimum_size(rng):
     test = replace(train(rng, np.zeros(500)), min_size=0.05)
     assert not feed(test, rng.normal(0.075, size=(700, 500)), 60).any()
@@ -166,6 +173,7 @@ def test_an_outage_in_the_training_data_does_not_make_the_next_one_normal(rng, d
     assert alarms.tolist() == [False] * 24 + [True]
 
 
+@pytest.mark.slow
 def test_an_alarm_that_began_small_ends_soon_after_the_repair(rng):
     shifts = np.repeat([0.3, 1.5, 0], 96)
     alarms, _ = watch(rng, train(rng, daily(960) / 2), daily(288) / 2 + shifts)

@@ -60,6 +60,7 @@ def test_drift_opens_one_incident_that_reports_what_changed(model):
     assert model.monitors[0].snapshot()[0].incident == incident
 
 
+@pytest.mark.slow
 def test_an_incident_closes_after_the_drift_and_the_same_fault_opens_the_next(model):
     model.serve(4, age=1)
     model.serve(8)
@@ -68,6 +69,7 @@ def test_an_incident_closes_after_the_drift_and_the_same_fault_opens_the_next(mo
     assert model.endings == ["Recovered", "Open"]
 
 
+@pytest.mark.slow
 def test_intermittent_drift_is_not_reported_repeatedly(model):
     for _ in range(6):
         model.serve(2, age=1)
@@ -92,6 +94,7 @@ def test_an_acknowledged_minor_incident_reopens_when_it_becomes_severe(model):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("worse", [{"age": 3}, {"age": 0.5, "spend": 1}])
 def test_what_was_dismissed_opens_nothing_until_it_gets_worse(model, worse):
     model.serve(4, age=0.5)
@@ -211,6 +214,7 @@ def test_disabling_the_monitor_ends_incident_findings_and_row_retention(model):
     assert model.ledger.get_document(model.key(DocumentKind.REVIEW_POLICY)) is None
 
 
+@pytest.mark.slow
 def test_calm_traffic_is_checked_less_often_and_only_changes_are_written(model):
     model.serve(60, rows=5000)
     assert model.status.history[-1].rows >= 4 * model.status.history[0].rows
@@ -220,6 +224,7 @@ def test_calm_traffic_is_checked_less_often_and_only_changes_are_written(model):
     assert model.api.version == written
 
 
+@pytest.mark.slow
 def test_only_the_latest_incidents_are_kept(model):
     for number in range(2, KEPT_INCIDENTS + 4):
         model.serve(1, age=1)
@@ -265,6 +270,7 @@ def test_findings_that_cannot_be_written_are_unknown_in_the_metrics(model):
     assert model.monitors[0].snapshot()[0].status.state == "Unknown"
 
 
+@pytest.mark.slow
 def test_a_dismissal_outlasts_the_next_incident(model):
     model.serve(3, age=1.5)
     model.act("Close")
@@ -276,6 +282,7 @@ def test_a_dismissal_outlasts_the_next_incident(model):
     assert model.endings[2:] == ["Open"]
 
 
+@pytest.mark.slow
 def test_an_old_incident_hides_no_new_fault(model):
     model.serve(3, age=0.5)
     model.now += timedelta(days=2)
@@ -285,6 +292,7 @@ def test_an_old_incident_hides_no_new_fault(model):
     assert model.endings == ["Superseded", "Open"]
 
 
+@pytest.mark.slow
 def test_an_incident_that_waits_for_a_relapse_hides_no_new_fault(model):
     model.serve(20, age=0.5)
     model.serve(6)
@@ -333,6 +341,7 @@ def set_importances(model, **importances):
     model.put_reference(model.reference.model_copy(update={"importances": importances}))
 
 
+@pytest.mark.slow
 def test_drift_of_a_negligible_input_is_information_until_predictions_drift(model):
     set_importances(model, age=0.7, spend=0.002, city=0.298)
     model.serve(12, spend=9)

@@ -26,11 +26,13 @@ def watch_evening(age_swing):
     return checker.report(state).findings[1]
 
 
+@pytest.mark.slow
 def test_one_sided_swings_are_normal_only_if_another_input_shows_a_cycle():
     assert set(watch_evening(age_swing=0).causes) == {"spend"}
     assert watch_evening(age_swing=0.5).alarm is False
 
 
+@pytest.mark.slow
 def test_inputs_that_are_tested_loosely_are_named():
     assert_message(watch_evening(age_swing=1.5).message, "age")
 

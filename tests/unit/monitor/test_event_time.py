@@ -87,6 +87,7 @@ def replay(model, rows, *, has_labels=True, has_time=True):
         model.wait(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "has_time", "state"),
     [(1, True, "Ok"), (2.2, True, "Alarm"), (2.2, False, "Suspected")],
@@ -99,6 +100,7 @@ def test_decay_in_a_replay_is_proven_by_the_days_that_it_covers(model, error, ha
     assert status.performance.measured[-1].event_time == last
 
 
+@pytest.mark.slow
 def test_one_bad_day_with_many_rows_is_only_suspected(model):
     rows = draw_days(model.rng, 300, 60, error=2.2)
     replay(model, rows.assign(seconds=PAST + rows["seconds"] % DAY))
@@ -112,6 +114,7 @@ def test_a_lasting_shift_below_the_daily_swings_is_found_by_event_time(model, ha
     assert model.status.inputs[0].alarm is has_time
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_shuffled", [False, True])
 def test_replayed_training_rows_do_not_drift(model, is_shuffled):
     rows = train()[0]

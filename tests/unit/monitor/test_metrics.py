@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 import httpx
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import MonitorStatus
@@ -58,6 +59,7 @@ def scrape(source: Snapshot) -> dict[str, list]:
     }
 
 
+@pytest.mark.slow
 def test_a_deployment_has_nine_series_at_most() -> None:
     found = scrape(Snapshot([build_watched(f"model{number}") for number in range(1000)]))
     assert sum(map(len, found.values())) == 9 * 1000 + 7

@@ -297,6 +297,7 @@ def test_an_idle_deployment_causes_no_request() -> None:
     assert not world.api.requests
 
 
+@pytest.mark.slow
 def test_the_monitor_imports_neither_kubeflow_nor_mlflow() -> None:
     code = (
         "import sys, sluice_monitor.retraining.job, sluice_monitor.retraining.process;"

@@ -25,6 +25,7 @@ def model(tmp_path):
             yield made
 
 
+@pytest.mark.slow
 def test_wrong_features_open_an_incident_that_survives_a_restart(model):
     model.log(wrong=20)
     skew = model.check()

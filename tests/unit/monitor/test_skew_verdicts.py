@@ -44,6 +44,7 @@ def corrupt(row, feature="payments_2d", change=1):
     row.views["spending"].values[feature] += change
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, {"inclusive": True, "tile": HOUR}])
 def test_a_stale_store_lags_and_only_a_changed_value_is_wrong(create, changes):
     view = create(**changes)
@@ -54,6 +55,7 @@ def test_a_stale_store_lags_and_only_a_changed_value_is_wrong(create, changes):
     assert (found.keys(), found["wrong"]) == ({"equal", "lag", "wrong"}, 1)
 
 
+@pytest.mark.slow
 def test_events_that_reach_the_source_late_are_lag_without_known_at(create):
     view = create(**NO_ARRIVAL)
     withheld = random.Random(1).sample([e for e in EARLY if e["paid_at"] > AS_OF - DAY], 6)
@@ -66,6 +68,7 @@ def test_events_that_reach_the_source_late_are_lag_without_known_at(create):
     assert found["lag"] > 10
 
 
+@pytest.mark.slow
 def test_a_late_delivery_that_replaces_another_one_is_not_wrong(create):
     view = create(known_at=None)
     first = EARLY[0] | {"customer_id": 0, "payment_id": "p", "test": False, "amount": 1e6}
@@ -75,6 +78,7 @@ def test_a_late_delivery_that_replaces_another_one_is_not_wrong(create):
     assert classify(view, rows) == {"unknown": 1}
 
 
+@pytest.mark.slow
 def test_one_late_event_does_not_excuse_many_keys(create):
     view = create(**NO_ARRIVAL)
     view.fill(EARLY, AS_OF)
@@ -85,6 +89,7 @@ def test_one_late_event_does_not_excuse_many_keys(create):
     assert classify(view, rows) == {"lag": 1, "wrong": len(rows) - 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("events", "verdicts"),
     [
@@ -101,6 +106,7 @@ def test_a_source_that_cannot_reproduce_the_fill_proves_nothing_wrong(create, ev
     assert classify(view, rows).keys() == verdicts
 
 
+@pytest.mark.slow
 def test_a_lookup_table_is_judged_only_while_it_is_unchanged(create):
     view = create(**PROFILE)
     table = [EARLY[0] | {"customer_id": n, "amount": 1.0, "test": False} for n in range(3)]
@@ -112,6 +118,7 @@ def test_a_lookup_table_is_judged_only_while_it_is_unchanged(create):
     assert classify(view, rows) == {"unknown": 2, "equal": 1}
 
 
+@pytest.mark.slow
 def test_an_erased_key_is_not_wrong(create):
     view = create()
     view.store.forget("customer", "1")

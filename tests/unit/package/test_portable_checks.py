@@ -60,6 +60,7 @@ def parse(parser, values):
         return str(error)
 
 
+@pytest.mark.slow
 def test_numbers_give_the_same_result_as_a_matrix_and_by_column(monkeypatch):
     rng, cases = random.Random(2), []
     choices = {"type": ["float", "integer"], "nullable": [True, False], "minimum": [None, 0.0]}

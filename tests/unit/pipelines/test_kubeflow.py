@@ -160,6 +160,7 @@ def test_a_token_from_the_environment_is_sent(double, monkeypatch) -> None:
     assert Kubeflow(double.url).schedules("train-tumours") == ()
 
 
+@pytest.mark.slow
 def test_an_active_run_is_found_behind_a_hundred_newer_ones(double, kubeflow) -> None:
     uploaded = kubeflow.upload("train-tumours", TEXT)
     at = {"experiment": "train-tumours", "account": "pipeline-runner"}
@@ -170,6 +171,7 @@ def test_an_active_run_is_found_behind_a_hundred_newer_ones(double, kubeflow) ->
     assert not kubeflow.unschedule(made.id)
 
 
+@pytest.mark.slow
 def test_a_version_is_found_behind_a_hundred_newer_ones(kubeflow) -> None:
     first = kubeflow.upload("train-tumours", TEXT)
     for number in range(101):
@@ -237,6 +239,7 @@ def test_a_day_that_never_comes_has_no_next_time() -> None:
     assert find_next_time("0 0 0 31 2 *", datetime(2026, 12, 18, tzinfo=UTC)) is None
 
 
+@pytest.mark.slow
 def test_an_unresponsive_server_times_out(double, monkeypatch) -> None:
     monkeypatch.setattr("sluice_pipelines.kubeflow.client._TIMEOUT", (1, 1))
     kubeflow = Kubeflow(double.url)

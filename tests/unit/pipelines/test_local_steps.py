@@ -124,6 +124,7 @@ def test_only_outputs_in_this_workspace_are_reused(inline, tmp_path):
     assert Path(rows.path).is_relative_to(tmp_path / "now")
 
 
+@pytest.mark.slow
 def test_local_runs_do_not_import_kubeflow():
     modules = ", ".join(f"sluice_pipelines.{m}" for m in ("runner", "predict_runner", "step_main"))
     code = f"import sys; sys.modules['kfp'] = None; import {modules}"

@@ -147,6 +147,7 @@ def test_views_are_filled_before_the_model_is_deployed() -> None:
     assert all(one in str(steps["exec-fill"]) for one in ("SLUICE_LEDGER_URL", "training-token"))
 
 
+@pytest.mark.slow
 def test_evaluation_gets_the_variables_of_views_for_the_champion() -> None:
     document = yaml.safe_load(PROJECT) | {"champion": {"metric": "roc_auc"}}
     document["views"][0]["source"] = {"path": "postgresql://a:$SHOP_PASSWORD@db/b", "query": "c"}
@@ -156,6 +157,7 @@ def test_evaluation_gets_the_variables_of_views_for_the_champion() -> None:
     assert shown == {"exec-fingerprint", "exec-ingest", "exec-evaluate"}
 
 
+@pytest.mark.slow
 def test_only_the_data_steps_get_the_token_of_spark(tmp_path) -> None:
     engine = EngineSettings.model_validate({"spark": "sc://spark/;token=$SPARK_TOKEN"})
     project = tumour_project(tmp_path).model_copy(update={"engine": engine})

@@ -121,12 +121,14 @@ def test_the_documented_samples_exist() -> None:
     assert sorted(FAILS) == SAMPLES
 
 
+@pytest.mark.slow
 @pytest.mark.smoke
 @pytest.mark.parametrize("sample", [name for name in SAMPLES if name != "manual-approval"])
 def test_a_good_candidate_is_promoted(sample: str) -> None:
     assert Play.of(sample, GOOD).promoted()
 
 
+@pytest.mark.slow
 def test_a_good_candidate_that_needs_approval_waits_for_it() -> None:
     play = Play.of("manual-approval", GOOD)
     spec = play.wanted.spec

@@ -98,6 +98,7 @@ def test_an_invalid_row_raises_or_is_reported(client, model, folder):
         client.predict_batch(folder, rows.tail(2))
 
 
+@pytest.mark.slow
 def test_threads_share_a_model(model):
     parts = [ROWS[start::8] for start in range(8)]
     with ThreadPoolExecutor(4) as pool:
@@ -126,6 +127,7 @@ def test_a_batch_from_a_database_to_a_file_reports_drift(client, folder, tmp_pat
         _ = result.predictions
 
 
+@pytest.mark.slow
 def test_the_batch_of_a_deployment_is_recorded_once(client, folder, tmp_path):
     home, model = Home(root=tmp_path / ".sluice"), {"uri": str(folder)}
     home.create()

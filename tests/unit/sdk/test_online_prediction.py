@@ -34,5 +34,6 @@ def client(tmp_path, monkeypatch):
         yield sluice.Client(home=tmp_path)
 
 
+@pytest.mark.slow
 def test_a_prediction_waits_for_a_model_server_that_is_starting(client):
     assert client.predict("churn", ROW).prediction.tolist() == [1]

@@ -48,6 +48,7 @@ def client(tmp_path, monkeypatch, capfd):
     assert tuple(capfd.readouterr()) == ("", "")
 
 
+@pytest.mark.slow
 def test_a_file_a_dict_and_a_name_are_rehearsed_like_the_command(client, tmp_path):
     found = client.rehearse("churn.yaml", **SMALL)
     assert found.candidates["promoted"].to_dict() == {"equal": 1.0, "errors=100": 0.0}
@@ -63,6 +64,7 @@ def test_a_file_a_dict_and_a_name_are_rehearsed_like_the_command(client, tmp_pat
     assert client.rehearse("churn", **SMALL) == found
 
 
+@pytest.mark.slow
 def test_the_page_of_a_rehearsal_has_its_outcome_above_the_charts(client, tmp_path):
     client.rehearse(POLICY, **SMALL).to_html("page.html")
     assert (tmp_path / "page.html").read_text().partition('id="conclusion"')[2].count(

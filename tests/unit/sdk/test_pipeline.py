@@ -14,6 +14,7 @@ def project(tmp_path):
     return tmp_path
 
 
+@pytest.mark.slow
 def test_a_pipeline_is_compiled_and_scheduled(project):
     with kubeflow_double() as double:
         pipeline = sluice.Client().pipeline(project, host=double.url)

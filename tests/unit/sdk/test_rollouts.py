@@ -91,6 +91,7 @@ def fail(kind, code, call, *arguments, **options):
     return str(raised.value)
 
 
+@pytest.mark.slow
 def test_a_wait_ends_only_when_the_model_has_all_traffic(client, laptop, first, capsys):
     second = client.deploy(GOOD, name=NAME)
     assert (second.status().phase, second.status().stable) == ("Pending", FIRST)
@@ -124,6 +125,7 @@ def test_a_policy_adds_a_stream_without_starting_a_rollout(client, laptop, first
     assert laptop.home.wanted(NAME).spec.stream.labels == "chargebacks"
 
 
+@pytest.mark.slow
 def test_a_worse_model_is_rolled_back_until_it_is_retried(client, laptop, first):
     rollout = client.deploy(BAD, name=NAME)
     assert "errors" in fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)
@@ -151,6 +153,7 @@ def test_a_candidate_that_cannot_start_is_rolled_back(client, laptop, first):
     assert "damaged" in fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)
 
 
+@pytest.mark.slow
 def test_a_superseded_rollout_neither_awaits_nor_controls_its_successor(client, laptop, first):
     earlier = client.deploy(BAD, name=NAME)
     laptop.until(Phase.PREPARING)
@@ -184,6 +187,7 @@ def test_ctrl_c_ends_the_wait_and_not_the_rollout(client, laptop, first):
     assert finish(laptop, rollout).stable == GOOD
 
 
+@pytest.mark.slow
 def test_a_rollout_is_paused_resumed_approved_and_undone(client, laptop, first):
     rollout = client.deploy(GOOD, name=NAME, policy=APPROVAL)
     laptop.run(6)
@@ -199,6 +203,7 @@ def test_a_rollout_is_paused_resumed_approved_and_undone(client, laptop, first):
     assert message.endswith(".undo(force=True)`")
 
 
+@pytest.mark.slow
 def test_a_paused_rollout_warns_and_can_be_resumed_and_aborted(client, laptop, first):
     laptop.world.traffic = Traffic(per_second=0)
     rollout = client.deploy(GOOD, name=NAME)
@@ -217,6 +222,7 @@ def test_a_paused_rollout_warns_and_can_be_resumed_and_aborted(client, laptop, f
     )
 
 
+@pytest.mark.slow
 def test_an_incompatible_model_continues_once_the_policy_accepts_it(
     client, laptop, first, monkeypatch
 ):

@@ -53,6 +53,7 @@ def fail(code, call, *arguments, **options):
     return raised.value
 
 
+@pytest.mark.slow
 def test_a_promotion_is_reported_even_after_a_later_model_has_replaced_it(laptop, runner):
     rollout = runner.deploy(GOOD, name=NAME)
     verdict = finish(laptop, runner, rollout)
@@ -63,6 +64,7 @@ def test_a_promotion_is_reported_even_after_a_later_model_has_replaced_it(laptop
     assert runner.wait(rollout) == verdict | {"is_stable": False}
 
 
+@pytest.mark.slow
 def test_a_rollback_is_final_and_another_deploy_does_not_retry_the_model(laptop, runner):
     rollout = runner.deploy(BAD, name=NAME)
     error = fail("RolledBack", finish, laptop, runner, rollout)
@@ -87,6 +89,7 @@ def test_a_retried_deploy_does_not_replace_a_later_model(laptop, runner):
     assert finish(laptop, runner, later)["attempt"] == 3
 
 
+@pytest.mark.slow
 def test_an_earlier_promotion_of_the_same_model_is_not_the_verdict(laptop, runner):
     finish(laptop, runner, runner.deploy(GOOD, name=NAME))
     again = runner.deploy(FIRST, name=NAME)
@@ -94,6 +97,7 @@ def test_an_earlier_promotion_of_the_same_model_is_not_the_verdict(laptop, runne
     fail("Superseded", finish, laptop, runner, again)
 
 
+@pytest.mark.slow
 def test_the_wait_includes_the_bake_period_by_default(laptop, runner):
     rollout = runner.deploy(GOOD, name=NAME, policy={"rollback": {"bake": "6s"}})
     finish(laptop, runner, rollout, bake=False)

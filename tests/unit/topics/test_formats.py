@@ -69,6 +69,7 @@ def test_invalid_schema_is_an_error():
         Decoder({}, schema=json.dumps(build_schema(n="lung")))
 
 
+@pytest.mark.slow
 def test_each_record_is_read_with_its_own_schema_which_is_fetched_once(registry):
     first, second = {"n": 1}, {"n": 2, "at": datetime(2026, 1, 2, tzinfo=UTC)}
     values = [

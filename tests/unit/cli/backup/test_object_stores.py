@@ -83,6 +83,7 @@ def bucket(monkeypatch):
     return found
 
 
+@pytest.mark.slow
 def test_parts_have_checksums_and_one_size_whatever_the_blocks_are(bucket):
     content = random.Random(1).randbytes(16 << 20)
     with bucket.write("large") as upload:

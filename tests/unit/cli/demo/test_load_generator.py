@@ -69,12 +69,14 @@ def test_a_request_without_a_response_is_a_failure_without_a_route(ledger):
     assert [(answer.status, answer.route) for answer in one.responses] == [(0, "")] * 3
 
 
+@pytest.mark.slow
 def test_sticky_users_send_the_route_that_they_were_given(ledger):
     with answering(lambda asked: (200, asked.route or "first")) as server:
         played(crowd(ledger, server.url, requests(60), sticky_users=1, sticky_share=1.0))
     assert {asked.route for asked in server.asked} == {"", "first"}
 
 
+@pytest.mark.slow
 def test_non_sticky_users_send_no_route(ledger):
     with answering(lambda asked: (200, "first")) as server:
         played(crowd(ledger, server.url, requests(30), sticky_users=5, sticky_share=0.0))
@@ -121,6 +123,7 @@ def test_a_row_without_ground_truth_submits_no_label(ledger):
         assert played(crowd(ledger, server.url, requests(5, label=None))).labels == 0
 
 
+@pytest.mark.slow
 def test_requests_in_flight_are_limited(ledger):
     free = threading.Event()
     with answering(lambda asked: (200, "a") if free.wait(60) else (503, "a")) as server:

@@ -26,6 +26,7 @@ def page(played, tmp_path_factory):
     return (folder / "report.html").read_text()
 
 
+@pytest.mark.slow
 def test_the_report_loads_no_external_resources(page):
     assert not re.search(r"""(src|href|url\()=?["']?https?:""", page)
 

@@ -59,6 +59,7 @@ def left_by(out: Path) -> Path:
     return file
 
 
+@pytest.mark.slow
 def test_a_second_demo_in_the_same_folder_is_refused_and_removes_nothing(tmp_path, port):
     mine = left_by(tmp_path)
     with another_demo(tmp_path, port) as first:
@@ -98,6 +99,7 @@ def test_a_port_in_use_is_reported_before_anything_is_removed(tmp_path, port):
     assert mine.exists()
 
 
+@pytest.mark.slow
 def test_a_killed_demo_does_not_block_the_next_and_is_cleaned_up(tmp_path, port):
     mine = left_by(tmp_path)
     with another_demo(tmp_path, port) as first:

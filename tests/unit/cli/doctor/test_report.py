@@ -78,6 +78,7 @@ def test_a_usage_error_has_its_own_exit_status(words):
     assert doctor(*words).returncode == 2
 
 
+@pytest.mark.slow
 def test_a_missing_kubeconfig_is_a_failure_with_a_remedy(tmp_path):
     done = doctor("--kubeconfig", str(tmp_path / "none"), "-o", "json")
     (found,) = json.loads(done.stdout)["findings"]
@@ -85,6 +86,7 @@ def test_a_missing_kubeconfig_is_a_failure_with_a_remedy(tmp_path):
     assert found["next"].startswith("kubectl config get-contexts")
 
 
+@pytest.mark.slow
 def test_suggested_commands_target_the_checked_cluster(tmp_path):
     with site_of({"/version": {"gitVersion": "v1.20.0"}}) as site:
         config = kubeconfig(tmp_path, site.reader.host)
@@ -95,6 +97,7 @@ def test_suggested_commands_target_the_checked_cluster(tmp_path):
     assert first["next"] == f"kubectl version --kubeconfig {config} --context x"
 
 
+@pytest.mark.slow
 def test_without_a_failure_the_exit_status_is_zero(tmp_path):
     with site_of({"/version": {"gitVersion": "v1.34.0"}}) as site:
         config = kubeconfig(tmp_path, site.reader.host)

@@ -26,6 +26,7 @@ def register(kubeflow, *arguments, pauses=()):
     return main([f"--host={kubeflow.url}", *arguments], pauses)
 
 
+@pytest.mark.slow
 def test_a_version_is_added_only_if_the_newest_one_differs(kubeflow):
     counts = []
     for tag in ("1", "1", "2", "1", "1"):
@@ -36,6 +37,7 @@ def test_a_version_is_added_only_if_the_newest_one_differs(kubeflow):
     assert names == ["sluice-train", "sluice-predict"]
 
 
+@pytest.mark.slow
 def test_registration_waits_for_the_api(kubeflow):
     kubeflow.refuse = 503
     assert register(kubeflow, pauses=(0.0,)) == 1

@@ -55,6 +55,7 @@ def sluice(folder: Path, *words: str) -> "subprocess.CompletedProcess[str]":
     )
 
 
+@pytest.mark.slow
 def test_probabilities_and_affected_users_are_written_as_json_and_html(folder):
     words = ("--candidate", "equal", "--candidate", "errors=20", "--html", "page.html")
     done = sluice(folder, *WORDS, *words, "-o", "json")
@@ -73,6 +74,7 @@ def test_probabilities_and_affected_users_are_written_as_json_and_html(folder):
     assert not re.search(r"(src|href)=[\"']http", page)
 
 
+@pytest.mark.slow
 def test_the_table_reports_an_infeasible_rollout(folder):
     done = sluice(folder, *WORDS, "--rate", "0.2", "--candidate", "equal", "--runs", "2")
     assert EQUAL.title in done.stdout
@@ -138,6 +140,7 @@ def test_a_rehearsal_that_is_killed_leaves_no_process(folder):
         assert eventually(is_gone)
 
 
+@pytest.mark.slow
 def test_an_unknown_candidate_and_an_impossible_share_are_refused(folder):
     odd = sluice(folder, *WORDS, "--candidate", "uglier")
     assert odd.returncode == 1

@@ -63,6 +63,7 @@ def assert_equal_answers(model: Any, compiled: CompiledModel, columns: Any) -> N
         assert confidences == pytest.approx(model.predict_proba(frame).max(axis=1), abs=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "target", "parameters", "features"),
     [
@@ -156,6 +157,7 @@ def test_values_on_and_near_every_split_take_the_same_branch(
     assert_equal_answers(model, compiled, {PRICE: np.outer(splits, 1 + offsets).ravel()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("classes", [3, 6])
 def test_forest_votes_are_bit_identical_so_ties_break_the_same_way(
     classes: int, tmp_path: Path
@@ -172,6 +174,7 @@ def test_forest_votes_are_bit_identical_so_ties_break_the_same_way(
         np.testing.assert_array_equal(found, model.predict_proba(rows[names]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoded", [3, 40])
 def test_trees_read_few_and_many_encoded_columns(encoded: int, tmp_path: Path) -> None:
     names = ["count", "floor"]
@@ -222,6 +225,7 @@ def test_a_text_with_an_invalid_character_is_an_unknown_category(text: str, tmp_
     assert broken == unknown != known
 
 
+@pytest.mark.slow
 def test_long_texts_keep_their_order_when_split_into_batches(tmp_path: Path) -> None:
     model, contract = train_on_orders(LOGISTIC, "late", {})
     rows = UNSEEN[:7].assign(note=[f"größe{number} " * 9000 * number for number in range(7)])
@@ -305,6 +309,7 @@ def test_a_forest_of_millions_of_nodes_is_refused(tmp_path: Path) -> None:
     assert_message(found.describe(), "1,000,000", mask=[r"\b[\d,]+0,000\b"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("personal", [(), ("shop", "note")])
 def test_check_rows_have_no_value_of_a_personal_column(
     personal: tuple[str, ...], tmp_path: Path
@@ -317,6 +322,7 @@ def test_check_rows_have_no_value_of_a_personal_column(
     assert ("shop " in text, "wort" in text) == (not personal, not personal)
 
 
+@pytest.mark.slow
 def test_identical_training_gives_identical_valid_onnx(tmp_path: Path) -> None:
     for folder in "ab":
         trained = train_on_orders(

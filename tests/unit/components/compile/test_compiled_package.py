@@ -32,6 +32,7 @@ def seal_copy(package: ModelPackage, to: Path, files: dict[str, bytes | None]) -
     return ModelPackage.open(to)
 
 
+@pytest.mark.slow
 def test_the_compiled_model_serves_without_the_pickle(
     package: ModelPackage, tmp_path: Path
 ) -> None:
@@ -81,6 +82,7 @@ def test_an_unloadable_compiled_model_falls_back_to_the_original(
     assert_message(predictor.warning, mask=[r"\[ONNXRuntimeError\].*"])
 
 
+@pytest.mark.slow
 def test_card_and_server_report_why_a_model_is_not_compiled(tmp_path: Path) -> None:
     project = trip_project(estimator={"class": "sklearn.neighbors.KNeighborsClassifier"})
     package = ModelPackage.open(tmp_path / "package", trip_package(tmp_path, project))

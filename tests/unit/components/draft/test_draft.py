@@ -71,6 +71,7 @@ def assert_left_out(project, found, name, *names):
     assert_message(comments_on(found, name), name, *names)
 
 
+@pytest.mark.slow
 def test_every_column_gets_a_role_or_a_reason_for_its_omission(tmp_path):
     project, found = draft(tmp_path, PATIENTS, "back")
 
@@ -103,6 +104,7 @@ def test_dates_and_texts_that_may_leak_the_outcome_are_left_out(tmp_path):
     assert_left_out(project, found, "link")
 
 
+@pytest.mark.slow
 def test_the_file_format_is_written_to_the_source_section(tmp_path):
     source = draft(tmp_path, PATIENTS, "back")[0].source
 
@@ -110,6 +112,7 @@ def test_the_file_format_is_written_to_the_source_section(tmp_path):
     assert "?" in source.missing
 
 
+@pytest.mark.slow
 def test_the_contract_has_limits_categories_and_a_missing_value_allowance(tmp_path):
     columns = {column.name: column for column in draft(tmp_path, PATIENTS, "back")[0].columns}
 
@@ -119,18 +122,21 @@ def test_the_contract_has_limits_categories_and_a_missing_value_allowance(tmp_pa
     assert 0.33 < columns["smokes?"].max_missing < 1
 
 
+@pytest.mark.slow
 def test_a_column_recorded_after_the_outcome_is_left_out(tmp_path):
     rows = [{**row, "cause": "fever" if row["back"] == "yes" else "none"} for row in PATIENTS]
 
     assert_left_out(*draft(tmp_path, rows, "back"), "cause", "back")
 
 
+@pytest.mark.slow
 def test_an_id_that_a_spreadsheet_has_rounded_is_left_out(tmp_path):
     rows = [{"tweet_id": f"5.70{n % 90 + 100}E+17", **row} for n, row in enumerate(PATIENTS)]
 
     assert_left_out(*draft(tmp_path, rows, "back"), "tweet_id", "5.70100E+17")
 
 
+@pytest.mark.slow
 def test_a_numeric_target_gets_a_regression_with_an_interval_and_without_its_copies(tmp_path):
     rows = [{**row, "hours": str(24 * int(row["nights"]))} for row in PATIENTS]
 
@@ -146,6 +152,7 @@ def test_a_numeric_target_gets_a_regression_with_an_interval_and_without_its_cop
     assert_left_out(project, found, "hours", "nights")
 
 
+@pytest.mark.slow
 def test_rare_classes_are_quarantined_and_reported(tmp_path):
     rows = [
         {**row, "ward": "X" if place < 2 else row["ward"]} for place, row in enumerate(PATIENTS)
@@ -476,6 +483,7 @@ def test_many_classes_are_learned_if_each_has_enough_rows(tmp_path):
         draft(tmp_path, rows[:300], "kind")
 
 
+@pytest.mark.slow
 def test_drafted_trees_do_not_diverge_on_rare_classes(tmp_path):
     dice = random.Random(1)
     grades = dice.choices("abc", weights=(980, 12, 8), k=2000)

@@ -79,6 +79,7 @@ def shop(tmp_path_factory):
     return *draft(folder, TABLES), folder
 
 
+@pytest.mark.slow
 def test_keys_are_found_under_other_names_and_through_other_tables(shop):
     project, _, _ = shop
     assert {view.name: view.keys for view in project.views} == {
@@ -95,6 +96,7 @@ def test_keys_are_found_under_other_names_and_through_other_tables(shop):
     assert not {"id", "CustomerID", "region_id"} & {*project.features.names}
 
 
+@pytest.mark.slow
 def test_events_count_once_and_only_after_they_arrived(shop):
     project, _, folder = shop
     view, spec = project.views[1], project.view_specs[1]
@@ -163,6 +165,7 @@ def draft_payments(folder, payments, orders=ORDERS):
     return table, project.views[0], [line for line in findings if "shop_payments.csv" in line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "value", "finding"),
     [
@@ -184,12 +187,14 @@ def test_a_bad_cell_is_not_listed_as_missing_if_it_is_also_a_category(tmp_path):
         draft_payments(tmp_path, payments)
 
 
+@pytest.mark.slow
 def test_keys_with_leading_zeros_match_integers(tmp_path):
     padded = PAYMENTS.assign(customer=PAYMENTS.customer.map("{:04d}".format))
     plain, *_ = draft_payments(tmp_path, PAYMENTS)
     assert draft_payments(tmp_path, padded)[0].equals(plain)
 
 
+@pytest.mark.slow
 def test_names_that_differ_only_in_case_give_a_valid_project(tmp_path):
     payments = PAYMENTS.assign(Amount=["x", "X", "y", "y", "y"] * 60)
     payments["status"] = payments["Amount"]
@@ -198,6 +203,7 @@ def test_names_that_differ_only_in_case_give_a_valid_project(tmp_path):
     assert "Amount is left out" in findings[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("times", "finding"),
     [
@@ -211,6 +217,7 @@ def test_times_that_do_not_fit_the_main_table_are_reported(tmp_path, times, find
     assert [line for line in findings if line.startswith(f"shop_payments.csv: {finding}")]
 
 
+@pytest.mark.slow
 def test_a_few_duplicate_keys_are_reported(tmp_path):
     customers = TABLES["customers"].iloc[[0, *range(100)]]
     _, findings = draft(tmp_path, {"orders": ORDERS, "customers": customers})

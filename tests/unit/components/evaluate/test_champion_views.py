@@ -61,6 +61,7 @@ def test_a_feature_that_the_new_model_defines_otherwise_is_computed_again(champi
     assert compare_with_champion(champion, RULE, challenger, 7).champion_value == ACCURACY
 
 
+@pytest.mark.slow
 def test_a_champion_that_is_fitted_again_also_learns_its_own_feature(champion):
     history = History(train=CHANGED.frame, target=TARGET, holdout_digest="new", has_time=True)
     rule = Champion(metric="accuracy", reject="worse")

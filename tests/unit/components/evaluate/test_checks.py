@@ -39,6 +39,7 @@ def found_of(learner=None, checks=None, train=TRAIN, holdout=HOLDOUT):
     return found, {one.name: one for one in found.checks}
 
 
+@pytest.mark.slow
 def test_a_valid_model_passes_all_checks():
     strict = Checks(
         baseline=BaselineCheck(metric=Metric.ROC_AUC, margin=0.1),
@@ -139,6 +140,7 @@ def test_groups_of_a_regression_are_compared_by_their_mean_errors():
     assert_message(result.reason, "mean_error", "'right'", "'left'", 5, 0, 2, mask=[DECIMAL])
 
 
+@pytest.mark.slow
 def test_a_feature_that_leaks_the_target_is_reported():
     leaky = [rows.assign(hour=rows[TARGET] * 10) for rows in (TRAIN, HOLDOUT)]
     found, checks = found_of(None, None, *leaky)

@@ -61,6 +61,7 @@ def test_the_accuracy_interval_has_its_nominal_coverage():
     assert 0.855 <= held / rounds <= 0.945
 
 
+@pytest.mark.slow
 def test_the_roc_auc_bootstrap_has_about_its_nominal_coverage():
     truth = _auc_gain(20_000, 99)
     held = 0

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pandas as pd
+import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import LeakageError, ModelError, SourceError
 from sluice_components.evaluate.report import html_report, markdown_verdict
@@ -55,6 +56,7 @@ def test_an_evaluation_survives_being_written_and_read():
     assert Evaluation.model_validate_json(found.model_dump_json()) == found
 
 
+@pytest.mark.slow
 def test_equal_arguments_give_equal_findings():
     assert evaluation() == evaluation()
 
@@ -117,6 +119,7 @@ def test_a_category_that_the_model_refuses_is_reported_with_a_remedy():
         evaluation(model, holdout=HOLDOUT.assign(carrier="ZZ"))
 
 
+@pytest.mark.slow
 def test_the_report_is_self_contained():
     page = html_report(evaluation(), "late & later")
     assert "<title>late &amp; later · Sluice</title>" in page
@@ -126,6 +129,7 @@ def test_the_report_is_self_contained():
     assert "<script" not in page
 
 
+@pytest.mark.slow
 def test_the_report_escapes_markup_in_class_names():
     rows = TRAIN.assign(**{TARGET: TRAIN[TARGET].map({0: "<on time>", 1: "late"})})
     model = fitted(rows).model

@@ -107,6 +107,7 @@ def test_the_wilson_interval_matches_the_textbook_value():
     assert wilson_interval(8, 10) == pytest.approx((0.4902, 0.9433), abs=1e-4)
 
 
+@pytest.mark.slow
 def test_feature_importances_match_scikit_learn():
     frame = trips(900, seed=9)
     inputs, truth = select_inputs(frame, FEATURES.names), class_texts(select_target(frame, TARGET))

@@ -103,6 +103,7 @@ def test_a_champion_that_cannot_be_compared_is_reported_and_does_not_block(champ
     assert_message(found.describe(), "'x'")
 
 
+@pytest.mark.slow
 def test_a_champion_without_refit_has_no_advantage_on_another_random_holdout(tmp_path):
     older = run_stages(build_project(OLD, "y", estimator=TREE), OLD, tmp_path).folder
     found = compare(older, build_challenger(OLD[:300], OLD[300:]))

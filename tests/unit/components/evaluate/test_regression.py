@@ -133,6 +133,7 @@ def test_groups_are_compared_by_their_errors(found):
     assert part.gaps["mean_absolute_error"] < 2
 
 
+@pytest.mark.slow
 def test_the_report_of_a_regression_shows_its_errors_and_no_classes(found):
     page = html_report(found, "rides")
     assert_message("\n".join(re.findall(r"<(?:figcaption|th scope=.col.)>([^<]+)<", page)))

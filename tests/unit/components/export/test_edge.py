@@ -32,6 +32,8 @@ from support.data.training_rows import estimator, fitted, trips
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
+pytestmark = pytest.mark.slow
+
 ROW = {"distance": 900.5, "hour": 18, "carrier": "BB"}
 DATATYPES = {"distance": "FP64", "hour": "INT64"}
 BAD_ROWS = [

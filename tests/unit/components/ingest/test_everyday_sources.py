@@ -166,6 +166,7 @@ def test_one_long_text_in_a_parquet_dictionary_is_read(tmp_path):
     assert len(read(tmp_path, "a", "a")["a"]) == len(stream(tmp_path, "a")) == 20_001
 
 
+@pytest.mark.slow
 def test_one_huge_value_is_refused(tmp_path):
     text = "x" * 40 * 2**20
     lines = f'{{"a": "b"}}\n{json.dumps({"a": text + text[: 2**22]})}\n'

@@ -71,6 +71,7 @@ def lake(request, tmp_path, monkeypatch):
     return fill
 
 
+@pytest.mark.slow
 def test_partition_values_become_columns(lake):
     base = lake(EXPORT)
     assert column_names(base, Source(path="t")) == ("age", "zip", "shop")
@@ -137,6 +138,7 @@ def test_a_folder_is_not_read_twice_through_a_link(tmp_path):
         read(tmp_path, "t", "age")
 
 
+@pytest.mark.slow
 def test_a_delta_table_is_refused_from_inside_and_from_above(lake):
     base = lake({"all/t/_delta_log/0.json": b"{}", "all/t/day=1/a.parquet": parquet(1)})
     for path in ("all", "all/t/day=1", "all/t/day=1/*.parquet", "all/*/*/*.parquet"):

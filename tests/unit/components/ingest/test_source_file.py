@@ -101,6 +101,7 @@ def test_wrong_credentials_are_reported_with_the_variables_to_check(store, monke
         column_names("s3://raw", Source(path="week.csv"))
 
 
+@pytest.mark.slow
 def test_an_unavailable_store_is_reported(store, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
     with raises(SourceError, "ObjectStoreUnavailable", "s3://raw/week.csv: ", mask=[SDK_TEXT]):
@@ -120,6 +121,7 @@ def test_the_same_bytes_have_the_same_digest_in_any_location(store, tmp_path):
     )
 
 
+@pytest.mark.slow
 def test_the_fingerprint_changes_with_the_content_and_not_with_the_time(store):
     store.put("raw", "week.csv", CSV)
     first = fingerprint_plain("s3://raw", ["week.csv"])

@@ -29,6 +29,7 @@ def sealed(tmp_path_factory) -> ModelPackage:
     return ModelPackage.open(folder / "package")
 
 
+@pytest.mark.slow
 def test_a_package_verifies(sealed):
     assert verify(sealed.folder).difference is None
 
@@ -125,6 +126,7 @@ def test_a_nullable_integer_is_a_float_to_mlflow(tmp_path):
     assert (hour["type"], hour["required"]) == ("double", False)
 
 
+@pytest.mark.slow
 def test_mlflow_loads_the_package_and_predicts(sealed):
     import mlflow.pyfunc  # noqa: PLC0415 - slow, and only here
 

@@ -85,6 +85,7 @@ def test_a_regression_has_its_interval(tmp_path):
     assert set(written["model_version"]) == {digest}
 
 
+@pytest.mark.slow
 def test_rows_on_which_the_model_fails_do_not_affect_other_rows(tmp_path):
     rows = loans(20)
     known = rows[rows["region"] != "west"]

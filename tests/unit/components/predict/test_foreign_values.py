@@ -80,6 +80,7 @@ def test_a_period_is_read_as_text(tmp_path, frequency, ordinal, text):
     assert read(tmp_path, "a.parquet", "x")["x"].to_pylist() == [text, None]
 
 
+@pytest.mark.slow
 def test_extension_types_keep_their_meaning(folder):
     months = pa.array(pd.array(["2024-01", None], "period[M]"))
     write_parquet(
@@ -98,6 +99,7 @@ def test_extension_types_keep_their_meaning(folder):
     assert read(folder, "in.parquet", "band.right").to_pydict() == {"band.right": [10, None]}
 
 
+@pytest.mark.slow
 def test_an_unnamed_index_is_written_only_on_request(folder):
     pd.DataFrame([INPUTS] * 3, index=[7, 2, 4]).to_parquet(folder / "in.parquet")
     assert not pass_through(folder, "in.parquet")

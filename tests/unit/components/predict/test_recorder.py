@@ -128,6 +128,7 @@ def shadowed(folder, percent):
     return choose_stable({"metadata": {"name": "loans"}, "status": status}).model_dump()
 
 
+@pytest.mark.slow
 def test_a_shadow_candidate_gets_paired_outcomes_but_no_served_predictions(tmp_path, opened):
     url, ledger = opened
     seal_project(tmp_path / "next")
@@ -144,6 +145,7 @@ def test_a_shadow_candidate_gets_paired_outcomes_but_no_served_predictions(tmp_p
         assert ledger.read_labelled("loans", revision, 0).answers == ()
 
 
+@pytest.mark.slow
 def test_a_batch_and_its_shadow_are_tagged_with_their_segments(tmp_path):
     for folder in (tmp_path, tmp_path / "next"):
         write_segments(folder / "model")
@@ -161,6 +163,7 @@ def test_a_batch_and_its_shadow_are_tagged_with_their_segments(tmp_path):
     assert (columns["plan"]["a"].unlabelled, columns["member"]["false"].labelled) == (1, 1)
 
 
+@pytest.mark.slow
 def test_a_failing_candidate_does_not_fail_the_batch_and_gains_no_evidence(tmp_path):
     (tmp_path / "in.csv").write_text(TWO_LOANS)
     asked = {"ledger": sqlite_url(tmp_path / "ledger.db"), "model": shadowed(tmp_path, 100)}

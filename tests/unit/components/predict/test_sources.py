@@ -82,6 +82,7 @@ WRITERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WRITERS)
 def test_every_kind_of_source_gets_its_predictions_in_order(tmp_path, name):
     rows = loans(70).assign(id=[f"{n:04}" for n in range(70)])
@@ -113,6 +114,7 @@ def test_a_column_read_in_chunks_equals_the_column_read_at_once(wanted, cells, s
     assert [cell for part in parts for cell in part.to_pylist()] == whole.to_pylist()
 
 
+@pytest.mark.slow
 def test_the_last_row_can_resolve_an_ambiguous_number_in_the_first(tmp_path):
     text = HEADER + '1,"4,321",30,north,1\n' * 60
     assert answer(tmp_path, text + '2,"0,5",30,north,1\n')["confidence"][0] == confidence_of(4.321)

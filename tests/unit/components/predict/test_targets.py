@@ -147,6 +147,7 @@ def test_cells_of_any_type_are_written_to_every_output_format(tmp_path, database
     assert select(database, "select tags, ean from answers") == [("[1, 2]", 4006381333931)]
 
 
+@pytest.mark.slow
 def test_a_table_is_replaced_atomically_and_only_if_its_schema_matches(tmp_path, database):
     for _ in range(2):
         run_batch(tmp_path, "in.csv", database, table="answers")
@@ -163,6 +164,7 @@ def test_a_table_is_replaced_atomically_and_only_if_its_schema_matches(tmp_path,
     assert select(database, "select id, prediction from again") == [("007", 1), ("008", 0)]
 
 
+@pytest.mark.slow
 def test_objects_with_a_date_placeholder_are_read_and_written(tmp_path, monkeypatch):
     with object_store(tmp_path / "store") as store:
         for name, value in store.environment.items():

@@ -39,6 +39,7 @@ def expect(*amounts):
     return pytest.approx(MODEL.predict_proba(rows).max(axis=1).tolist())
 
 
+@pytest.mark.slow
 def test_each_row_gets_the_values_of_its_time_in_any_chunk(folder):
     days = ["2024-01-03T01:00", "2024-01-01T01:00", "2024-01-01T00:00", "2024-01-02T12:00"]
     (folder / "in").mkdir()
@@ -50,6 +51,7 @@ def test_each_row_gets_the_values_of_its_time_in_any_chunk(folder):
     assert list(found.columns[:2]) == ["age", "prediction"]
 
 
+@pytest.mark.slow
 def test_a_row_with_an_invalid_key_time_or_feature_is_rejected(folder):
     found = answer(folder, write_rows("x,2024-01-03", "1,soon", "2,2024-01-04", "1,2024-01-04"))
     reasons = found["refusal_reason"].str.partition(":")[0]
@@ -77,6 +79,7 @@ def test_the_output_cannot_replace_the_source_of_a_view(folder):
         run_batch(folder, "in.csv", "debts.csv")
 
 
+@pytest.mark.slow
 def test_a_shadow_candidate_gets_its_own_definition_of_a_feature(folder):
     debt_package(folder / "next", spec=change_window(hours=72))
     status = {

@@ -308,6 +308,7 @@ def test_a_class_of_another_library_may_take_undeclared_parameters(tmp_path):
     assert load_project(write_project(tmp_path, other)).estimator.class_ == "xgboost.XGBClassifier"
 
 
+@pytest.mark.slow
 def test_a_class_from_a_local_module_is_refused_because_no_server_could_load_it(
     tmp_path, monkeypatch
 ):

@@ -9,6 +9,8 @@ from sluice_components.registry import connect, folder_of, version_by_number
 from sluice_package.verify import verify
 from support.models.package_making import trip_package
 
+pytestmark = pytest.mark.slow
+
 NAME = "trips"
 
 

@@ -80,6 +80,7 @@ def run_of(shelf: RegistryLocation, run: str):
     return connect(shelf.tracking_uri).get_run(run)
 
 
+@pytest.mark.slow
 def test_an_accepted_package_is_registered_under_its_alias(trips, shelf):
     made = register(trips, shelf)
     found = version_by_alias(connect(shelf.tracking_uri), shelf.name, "challenger")
@@ -101,6 +102,7 @@ def test_registering_again_gives_the_same_version_and_no_new_run(trips, shelf):
     assert len(client.search_runs([experiment])) == 1
 
 
+@pytest.mark.slow
 def test_another_package_is_the_next_version_and_takes_the_alias(trips, shelf, tmp_path):
     register(trips, shelf)
     trip_package(tmp_path, trip_project(seed=8))
@@ -204,6 +206,7 @@ def test_a_package_without_metrics_is_refused(trips, shelf, tmp_path):
         register(bare, shelf)
 
 
+@pytest.mark.slow
 def test_a_failed_rule_refuses_the_package_and_records_a_failed_run(shelf, tmp_path):
     strict = trip_project(acceptance=[{"metric": "brier", "maximum": 0.01}])
     trip_package(tmp_path, strict)
@@ -244,6 +247,7 @@ def test_training_and_registration_are_recorded_once_with_the_trainer(trips, she
         assert one.data["code"] == lineage["code"]["digest"]
 
 
+@pytest.mark.slow
 def test_a_run_that_cannot_reach_the_log_is_recorded_by_the_next_run(
     trips, shelf, tmp_path, monkeypatch
 ):
@@ -259,6 +263,7 @@ def test_a_run_that_cannot_reach_the_log_is_recorded_by_the_next_run(
     assert "sluice.audit" not in connect(shelf.tracking_uri).get_model_version(shelf.name, "1").tags
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [5000, 100], ids=["whole", "too-long-for-a-tag"])
 def test_a_refusal_that_cannot_reach_the_log_is_recorded_by_the_next_run(
     trips, shelf, tmp_path, monkeypatch, limit
@@ -370,6 +375,7 @@ def measured(folder: Path, milliseconds: float) -> ServingReport:
     return ServingReport(digest=digest, load="", engine="onnx", metrics=metrics, acceptance=[found])
 
 
+@pytest.mark.slow
 def test_each_serving_test_of_a_known_package_is_recorded_and_evaluated_again(trips, shelf):
     client, first = connect(shelf.tracking_uri), register(trips, shelf, None, measured(trips, 3))
     assert register(trips, shelf, None, measured(trips, 4)) == first

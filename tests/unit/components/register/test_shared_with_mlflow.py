@@ -79,6 +79,7 @@ def open_digest(model: str, registry: str) -> str:
         return package.digest
 
 
+@pytest.mark.slow
 def test_nothing_is_written_outside_the_workspace(workspace, version):
     assert [*workspace.parent.iterdir()] == [workspace]
     assert Path(version.source).is_relative_to(workspace)
@@ -107,6 +108,7 @@ def test_a_model_that_mlflow_has_loaded_is_intact(workspace, version, tmp_path):
     assert open_digest(model, uri) == version.digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["copy", "run", "logged model", "logged name"])
 def test_every_reader_follows_a_reference(location, version, client, way):
     name, uri = f"{location.name}-prod", location.tracking_uri
@@ -133,6 +135,7 @@ def test_every_reader_follows_a_reference(location, version, client, way):
     assert [verify(folder).digest for folder in folders] == [version.digest]
 
 
+@pytest.mark.slow
 def test_a_copy_does_not_replace_the_original(workspace, location, version, client):
     client.copy_model_version(f"models:/{location.name}/1", location.name)
     assert register(workspace / "outputs" / "package", location) == version
@@ -183,6 +186,7 @@ def test_the_operator_follows_a_reference_to_the_tracking_server(source, folder)
         MlflowRegistry(url, transport).get_source("trips", "1")
 
 
+@pytest.mark.slow
 def test_a_logged_model_is_found_beyond_the_first_page(workspace, tmp_path):
     uri = sqlite_uri(shutil.copyfile(workspace / "mlflow.db", tmp_path / "registry.db"))
     with _use_registry(uri), mlflow_in_process(tmp_path) as mlflow:  # the server sets the URIs
@@ -265,6 +269,7 @@ def read_files(folder: Path) -> dict[Path, tuple[bytes, int]]:
     return {file: (file.read_bytes(), file.stat().st_mtime_ns) for file in files}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_repair_in_a_store_keeps_every_file(workspace, location, stored, damage):
     version, folder = stored
@@ -281,6 +286,7 @@ def test_a_repair_in_a_store_keeps_every_file(workspace, location, stored, damag
     assert len(kept) == (damage != "removed")
 
 
+@pytest.mark.slow
 def test_a_store_that_cannot_be_read_is_not_changed(workspace, location, stored, monkeypatch):
     version, folder = stored
     before = read_files(folder.parent)
@@ -297,6 +303,7 @@ def test_a_store_that_cannot_be_read_is_not_changed(workspace, location, stored,
     assert read_files(folder.parent) == before
 
 
+@pytest.mark.slow
 def test_a_repair_does_not_replace_another_version(workspace, location, stored, client):
     version, folder = stored
     DAMAGES["changed"](folder)
@@ -314,6 +321,7 @@ def test_a_repair_does_not_replace_another_version(workspace, location, stored, 
     assert read_files(folder.parent) == before
 
 
+@pytest.mark.slow
 def test_runs_and_versions_can_be_in_different_stores(workspace, location, tmp_path, monkeypatch):
     models = sqlite_uri(shutil.copyfile(workspace / "mlflow.db", tmp_path / "models.db"))
     monkeypatch.setenv("MLFLOW_TRACKING_URI", location.tracking_uri)

@@ -83,6 +83,7 @@ def test_a_table_away_from_the_corner_keeps_its_lines_and_positions():
     assert (found.table["c"].to_pylist(), found.line.tolist()) == ([7, 8], [5, 9])
 
 
+@pytest.mark.slow
 def test_a_shared_string_that_expands_to_gigabytes_is_refused():
     rows = '<row><c t="s"><v>0</v></c><c t="s"><v>0</v></c></row>' * 500
     book = workbook([["note", "copy"]], last=rows, shared="z" * 2**21)
@@ -91,6 +92,7 @@ def test_a_shared_string_that_expands_to_gigabytes_is_refused():
         load(in_memory(book))
 
 
+@pytest.mark.slow
 def test_a_stray_cell_in_an_opendocument_sheet_is_refused():
     cell = '<table:table-cell office:value-type="float" office:value="1"{}/>'
     full = cell.format(' table:number-columns-repeated="90"')
@@ -197,6 +199,7 @@ def test_ids_as_json_keys_are_refused_with_their_field():
         load(in_memory(json_lines(records)))
 
 
+@pytest.mark.slow
 def test_json_keys_are_counted_over_all_chunks():
     records = ({f"day{number // 3}": 1} for number in range(16_000))
 
@@ -222,6 +225,7 @@ def test_absent_json_fields_are_missing_values(document):
     assert set(zip(table["a"], table["b"], strict=True)) == {(1, None), (None, "x"), (3, None)}
 
 
+@pytest.mark.slow
 def test_compressed_json_is_measured_before_it_is_parsed():
     file = in_memory(gzip.compress(b"[" + b"{}," * 12_000_000 + b"{}]", 1))
 

@@ -100,6 +100,7 @@ def test_a_word_among_dates_is_reported_as_an_odd_value(tmp_path):
     assert found.columns[0].odd == (("today", 1),)
 
 
+@pytest.mark.slow
 def test_long_tables_are_counted_fully_and_their_values_are_sampled(tmp_path):
     found = look(tmp_path, "id,kind", *(f"K{n},{n % 3}" for n in range(200_000)), "K200000,x")
 

@@ -107,6 +107,7 @@ def to_cells(found) -> np.ndarray:
     return found.toarray() if hasattr(found, "toarray") else np.asarray(found, dtype=np.float64)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("learner", KINDS, ids=lambda kind: kind.class_.rpartition(".")[2])
 def test_a_request_gives_the_same_features_as_the_training_row(learner, ask):
     frame = visits()

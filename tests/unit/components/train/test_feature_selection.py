@@ -5,6 +5,7 @@ from html import unescape
 
 import numpy as np
 import pandas as pd
+import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluate.stage import evaluate_plain
@@ -48,6 +49,7 @@ def choose(frame, features, learner=LINEAR, target=TARGET, **more):
     return reasons, Features.model_validate(plan["features"]).names
 
 
+@pytest.mark.slow
 def test_constants_copies_and_noise_are_dropped_each_with_its_reason():
     frame = wide_trips().assign(code=lambda rows: np.where(rows["id"] % 7, "- 1", "- 2"))
     wanted = Features(numeric=NUMBERS, categorical=CATEGORIES, text=("code",), select=True)
@@ -90,6 +92,7 @@ def test_columns_that_only_look_alike_are_not_copies():
     assert left == wanted.names
 
 
+@pytest.mark.slow
 def test_interchangeable_columns_are_not_all_dropped():
     random = np.random.default_rng(3)
     size = random.gamma(2.0, 50.0, 1200)
@@ -104,6 +107,7 @@ def test_interchangeable_columns_are_not_all_dropped():
     assert "noise" not in left
 
 
+@pytest.mark.slow
 def test_dates_texts_and_many_categories_are_judged_as_whole_columns():
     random = np.random.default_rng(4)
     rows = 900
@@ -127,6 +131,7 @@ def test_dates_texts_and_many_categories_are_judged_as_whole_columns():
     assert left == ("day", "remark")
 
 
+@pytest.mark.slow
 def test_columns_that_the_custom_function_needs_are_kept():
     source = "def add(frame):\n    return frame.assign(late=frame['hour'] + 0 * frame['noise'])\n"
     wanted = Features(
@@ -152,6 +157,7 @@ def test_features_are_kept_when_there_are_too_few_rows():
     assert_message(reasons["noise"], 20)
 
 
+@pytest.mark.slow
 def test_a_project_of_useless_columns_is_refused():
     with raises(TrainingError, "NoUsefulFeatures", 2, "'late'", mask=[SCORE]):
         choose(wide_trips(), Features(numeric=("noise", "empty"), select=True))
@@ -173,6 +179,7 @@ def make_package(folder, project, champion=""):
     return found, ModelPackage.open(folder / "package")
 
 
+@pytest.mark.slow
 def test_a_dropped_column_is_not_an_input_and_does_not_block_a_comparison(tmp_path):
     further = [{"name": name, "type": "float", "nullable": True} for name in ("miles", "noise")]
     columns = [column.model_dump(exclude_none=True) for column in trip_project().columns]

@@ -157,6 +157,7 @@ def test_the_function_source_is_embedded_in_the_project(tmp_path):
     assert as_parameter(project.features)["function"]["source"] == TEXT
 
 
+@pytest.mark.slow
 def test_packages_with_modules_of_the_same_name_do_not_interfere(tmp_path):
     rows = select_inputs(trips(5), FEATURES.names)
     for folder, text in (("one", TEXT), ("two", TEXT.replace("- 5", "+ 5"))):
@@ -171,6 +172,7 @@ def test_packages_with_modules_of_the_same_name_do_not_interfere(tmp_path):
     assert one[0].transform(rows)["speed"].equals(speed.where(rows["hour"] > 5))
 
 
+@pytest.mark.slow
 def test_mlflow_loads_the_package_without_the_function_being_imported(tmp_path):
     trip_package(tmp_path, trip_project(features=as_parameter(own())))
     forget_modules()

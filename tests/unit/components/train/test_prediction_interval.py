@@ -22,6 +22,7 @@ def test_the_next_error_is_within_the_margin_at_the_stated_coverage(coverage):
     assert coverage - 0.024 <= np.mean(held) <= coverage + 1 / 40 + 0.024
 
 
+@pytest.mark.slow
 def test_a_model_refitted_on_all_rows_keeps_the_coverage_of_the_first_margin():
     # a tree that memorizes its training rows, with noisy targets
     random, held = np.random.default_rng(7), []

@@ -66,6 +66,7 @@ def parameters_of(results):
     return [json.dumps([one.estimator.class_, one.estimator.parameters]) for one in results]
 
 
+@pytest.mark.slow
 def test_the_best_is_fitted_to_all_rows_and_the_next_search_runs_no_trial_again(
     tmp_path, monkeypatch
 ):
@@ -84,6 +85,7 @@ def test_the_best_is_fitted_to_all_rows_and_the_next_search_runs_no_trial_again(
     assert {file: file.stat().st_mtime_ns for file in kept} == kept
 
 
+@pytest.mark.slow
 def test_a_grid_that_the_budget_cuts_short_causes_a_warning(tmp_path, monkeypatch):
     monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
     grid = {"C": [0.1, 1.0]}
@@ -117,6 +119,7 @@ def test_a_distributed_search_finds_the_same_as_a_single_step(
     assert len(found.trials) == 9
 
 
+@pytest.mark.slow
 def test_a_bayesian_search_learns_from_round_to_round_and_runs_nothing_twice(tmp_path, monkeypatch):
     monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
     wanted = tune(trials=24, folds=2)
@@ -211,6 +214,7 @@ def test_search_processes_are_single_threaded_without_a_fork_server(monkeypatch)
         assert workers.submit(os.getenv, "OMP_NUM_THREADS").result() == "1"
 
 
+@pytest.mark.slow
 def test_a_process_that_is_killed_is_explained():
     with raises(TrainingError, "SearchProcessKilled", mask=[r"\d+"]), _start_workers(2) as workers:
         workers.submit(os._exit, 9).result()

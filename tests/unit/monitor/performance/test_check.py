@@ -48,6 +48,7 @@ def find_gap(watch):
     return watch.report().findings[0].reason
 
 
+@pytest.mark.slow
 def test_a_model_as_good_as_on_its_holdout_raises_no_alarm(watch, rng):
     assert {watch.play(draw_classes(rng, 300)) for _ in range(100)} == {QUIET}
     assert list_alarms(watch) == QUIET
@@ -64,12 +65,14 @@ def test_windows_use_the_prediction_time_for_any_order_of_labels(watch, rng):
     assert list_alarms(watch)[0]
 
 
+@pytest.mark.slow
 def test_an_alarm_lasts_as_long_as_the_decay(watch, rng):
     shares = [0] * 30 + [0.2] * 60 + [0] * 60
     alarms = [watch.play(draw_classes(rng, 500, flipped=share))[0] for share in shares]
     assert (any(alarms[:30]), all(alarms[32:90]), any(alarms[96:])) == (False, True, False)
 
 
+@pytest.mark.slow
 def test_a_decay_just_over_the_minimum_size_is_one_minor_alarm(watch, rng):
     alarms = [watch.play(draw_classes(rng, 500, flipped=0.06))[0] for _ in range(200)]
     assert [alarm for alarm, _ in groupby(alarms)] == [False, True]
@@ -96,6 +99,7 @@ def test_harder_inputs_are_estimated_without_labels_and_are_no_label_shift(watch
     assert watch.label(labels) == (True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("draw", "centre"), [(draw_classes, -0.5), (draw_numbers, 0.3)])
 def test_nine_of_ten_intervals_contain_the_later_measured_value(rng, draw, centre):
     held = []
@@ -112,6 +116,7 @@ def test_predictions_outside_the_holdout_range_discredit_the_estimate(regression
     assert_message(regression.report().figure.message, mask=[DECIMAL])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_times", [True, False])
 def test_a_bad_day_is_no_alarm_where_the_holdout_had_such_days(rng, has_times):
     holdout = draw_classes(rng, 20_000, flipped=np.repeat(rng.uniform(0, 0.4, 20), 1000))
@@ -121,6 +126,7 @@ def test_a_bad_day_is_no_alarm_where_the_holdout_had_such_days(rng, has_times):
     assert (alarms[0], alarms[-1]) == (not has_times, True)
 
 
+@pytest.mark.slow
 def test_bad_weekends_are_learned_from_the_labels(rng):
     watch = Watch(build_reference(draw_classes(rng, 20_000, flipped=0.25 * 2 / 7)))
     days = (draw_classes(rng, 2000, flipped=0.25 * (day % 7 > 4)) for day in range(42))
@@ -151,6 +157,7 @@ def test_one_class_is_judged_when_every_prediction_has_its_label(watch, rng):
     assert watch.play(draw_classes(rng, 1000, rate=0))[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_fixed", [True, False])
 @pytest.mark.parametrize("flipped", [0, 0.3])
 def test_predictions_wait_for_the_class_whose_labels_arrive_later(watch, rng, is_fixed, flipped):
@@ -172,6 +179,7 @@ def test_invalid_labels_are_named_and_leave_no_alarm(watch, rng):
     assert_message(watch.report().findings[0].message, "3,000", mask=[DECIMAL])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("labelled", [0, 0.3, 1])
 def test_rows_selected_for_review_do_not_bias_the_accuracy(watch, rng, labelled):
     watch.spec = Monitor(review=Review(random=0.1))
@@ -192,6 +200,7 @@ def test_selected_rows_alone_are_not_judged(watch, rng):
     assert find_gap(watch) == "SelectedLabelsOnly"
 
 
+@pytest.mark.slow
 def test_a_rare_class_raises_an_alarm_only_when_it_grows(rng):
     watch = Watch(build_reference(draw_classes(rng, 5000, centre=-7)))
     assert {watch.play(draw_classes(rng, 300, centre=-7)) for _ in range(100)} == {QUIET}
@@ -275,6 +284,7 @@ def test_alarms_begin_and_end_after_the_clock_has_jumped(watch, rng, jump):
         assert list_alarms(watch)[0] is (flipped > 0)
 
 
+@pytest.mark.slow
 def test_the_state_stays_small(watch, rng):
     for seconds in [DAY] * 300 + [HOUR] * 72 + [1] * 200:
         watch.play(draw_classes(rng, 100), seconds)
@@ -361,6 +371,7 @@ def test_a_batch_counts_as_the_days_that_it_covers(rng, span, scale, alarm):
     assert list_alarms(watch)[0] is alarm
 
 
+@pytest.mark.slow
 def test_recurring_bad_nights_are_not_reported_as_unknown(rng):
     shares = np.tile([0, 0, 0, 0.25], 10)
     holdout = draw_classes(rng, 40_000, flipped=np.repeat(shares, 1000))

@@ -24,6 +24,7 @@ def play(rates, seconds=HOUR, kpi=PURCHASE):
     return state, findings
 
 
+@pytest.mark.slow
 def test_a_decline_lasts_until_the_metric_recovers_and_never_becomes_the_baseline():
     _, findings = play([0.1] * 20 + [0.05] * 120 + [0.1] * 10, DAY)
     assert [one.alarm for one in findings[:140]] == [None] + [False] * 19 + [True] * 120
@@ -42,6 +43,7 @@ def test_a_decline_below_the_minimum_size_raises_no_alarm():
     assert not any(one.alarm for one in findings)
 
 
+@pytest.mark.slow
 def test_nightly_dips_are_a_minor_alarm_at_first_and_then_normal():
     _, findings = play(0.3 + 0.06 * np.cos(np.arange(240) * 2 * np.pi / 24))
     assert {one.is_minor for one in findings if one.alarm} == {True}

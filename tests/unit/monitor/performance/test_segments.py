@@ -27,6 +27,7 @@ def list_states(watch):
     return {one.segment: one.state for one in watch.report().segments}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw", [draw_classes, draw_numbers])
 def test_twenty_healthy_segments_with_small_holdouts_raise_no_alarm(draw):
     for seed in range(3):

@@ -38,6 +38,7 @@ def serve(model, minutes, wrong=30, sales=150, labels=300, **shifts):
         model.serve(1, rows=300, **shifts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("signal", "fault"), [("Decay", {"wrong": 150}), ("KpiDecline", {"sales": 0})]
 )
@@ -59,6 +60,7 @@ def test_a_few_labels_that_are_mostly_wrong_are_suspected(model, wrong, state):
     assert model.condition("Decay").status == "Unknown"
 
 
+@pytest.mark.slow
 def test_an_error_that_a_bad_day_may_explain_is_suspected_until_it_ends(model):
     stormy = {"correlations": ((0.2,) * 5,) * 2, "periods": (40, 8)}
     holdout = model.reference.performance.model_copy(update=stormy)
@@ -70,6 +72,7 @@ def test_an_error_that_a_bad_day_may_explain_is_suspected_until_it_ends(model):
     assert model.status.state == "Ok"
 
 
+@pytest.mark.slow
 def test_decay_of_one_segment_opens_an_incident_although_overall_accuracy_has_improved(model):
     holdout = SegmentPerformance(rows=1000, loss=0.1, capped_loss=0.1, variance=0.09)
     segments = {"town": dict.fromkeys(("Ulm", "Hof", "Rom"), holdout)}
@@ -108,6 +111,7 @@ def read_decay_label(model):
     return sample.labels["decay_joined"]
 
 
+@pytest.mark.slow
 def test_decay_reopens_an_acknowledged_incident_and_alerts_once_more(model):
     serve(model, 2, age=1)
     model.act("Acknowledge")

@@ -52,6 +52,7 @@ def assert_has_a_place(kind: type[BaseModel], plain: Any) -> None:
     assert lost(plain, kept) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(DEPLOYMENTS))
 def test_every_field_that_the_operator_writes_is_in_the_schema(name: str) -> None:
     document, behaviour = DEPLOYMENTS[name]

@@ -140,6 +140,7 @@ def test_each_event_is_there_once_after_a_kill_at_any_write(tmp_path, monkeypatc
         assert summarize(killed) == summarize(whole), point
 
 
+@pytest.mark.slow
 def test_a_rollback_during_an_outage_is_recorded_later_with_its_times(tmp_path):
     def roll_back(name: str, *, is_available: bool):
         laptop = AuditedLaptop.at(tmp_path / name).deploy("1").until_stable("1")
@@ -243,6 +244,7 @@ def copy_database(source, destination) -> None:
         one.backup(other)
 
 
+@pytest.mark.slow
 def test_a_log_that_is_restored_under_a_running_operator_gets_the_present_state(laptop, tmp_path):
     laptop.home.objects.create(GOVERNANCE_POLICY, policy_body(minimumClass="Low"))
     copy_database(laptop.run(1).ledger_file, tmp_path / "backup.db")
@@ -264,6 +266,7 @@ def test_a_deleted_rejection_is_still_listed_after_a_restart(laptop):
     assert listed["metadata"].items() <= rejection["metadata"].items()
 
 
+@pytest.mark.slow
 def test_deleting_a_revocation_does_not_revive_a_sign_off_without_a_policy(laptop):
     steps = [{"preview": {"testers": [TESTER]}}, {"setWeight": 20}, {"pause": {}}]
     laptop.deploy("2", strategy={"type": "Canary", "steps": steps}).run(5)

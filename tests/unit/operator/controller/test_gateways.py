@@ -70,6 +70,7 @@ def test_a_gateway_in_an_unwatched_namespace_is_rejected():
         settings_of({"SLUICE_NAMESPACES": "shop", "SLUICE_GATEWAY_NAMESPACES": "bank"})
 
 
+@pytest.mark.slow
 def test_a_thousand_deployments_take_less_than_a_quarter_of_a_secret():
     chance, limits = random.Random(1), RateLimits(per_client=RateLimit(requests=100))
 

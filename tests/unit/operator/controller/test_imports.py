@@ -3,7 +3,10 @@
 import subprocess
 import sys
 
+import pytest
 
+
+@pytest.mark.slow
 def test_the_operator_imports_without_sluice_package_and_pandas():
     code = (
         "import sys; sys.modules.update(sluice_package=None, pandas=None);"

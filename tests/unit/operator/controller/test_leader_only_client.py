@@ -56,11 +56,13 @@ def wrong_weights(kill_at: int) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", range(4))
 def test_a_late_write_from_a_killed_operator_does_not_raise_the_weight(number):
     assert wrong_weights(traffic_writes()[number]) == []
 
 
+@pytest.mark.slow
 def test_without_the_fence_a_late_write_raises_the_weight(monkeypatch):
     def unfenced(self: Reconciler, memory: Any, body: Any, spec: Any) -> Any:
         memory.sure = True

@@ -3,6 +3,7 @@
 import random
 from dataclasses import replace
 
+import pytest
 from sluice_core.api.gate import (
     MAX_DRIFT_GATES,
     MAX_GATES,
@@ -62,6 +63,7 @@ def longest(test: GateHypotheses, names: tuple[str, ...]) -> GateState:
     return GateState(test=test, evidence=evidence, cursor="1770000000000;" + "0123abcd," * 50)
 
 
+@pytest.mark.slow
 def test_evidence_of_all_gates_fits_into_the_record():
     kinds = [longest(DRIFT, longest_bins())] * MAX_DRIFT_GATES
     kinds += [longest(SHIFT, CLASSES)] * MAX_SHIFT_GATES
@@ -79,6 +81,7 @@ def test_evidence_of_all_gates_fits_into_the_record():
     assert len(dump_checkpoint(Status(deployment="churn", gates=gates))) < MAX_CHECKPOINT
 
 
+@pytest.mark.slow
 def test_bins_stay_within_their_character_limit():
     state = longest(DRIFT, longest_bins())
     alone = dump_checkpoint(Status(deployment="churn", gates={"drift": state}))

@@ -151,6 +151,7 @@ def test_the_written_status_matches_the_api_types(serving):
     RunStatus.model_validate(serving.run_of(2))
 
 
+@pytest.mark.slow
 def test_a_restart_resumes_the_rollout(serving):
     serving.apply(V2)
     serving.run(35)

@@ -89,6 +89,7 @@ def test_a_rollback_is_one_trace_with_its_steps_and_verdict(local, collector):
     assert collector.requests[0].headers["api-key"] == "k1"
 
 
+@pytest.mark.slow
 def test_a_trace_continues_after_a_restart_and_ends_after_the_bake(local, collector):
     local.home.apply(wanted("2", rollback={"bake": "3s"}))
     local.until(Phase.PROGRESSING).run(2).ask(ActionVerb.PAUSE, "2")

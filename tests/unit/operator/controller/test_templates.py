@@ -149,6 +149,7 @@ def test_the_gates_of_a_deleted_template_survive_a_restart(serving, candidate, o
     assert serving.status["attempt"] == 2
 
 
+@pytest.mark.slow
 def test_a_process_without_the_gates_does_not_promote(serving) -> None:
     """Both the checkpoint and the template are lost, so the candidate keeps its weight."""
     serving.apply(V2, **SPEC)
@@ -206,6 +207,7 @@ def test_a_cluster_template_applies_in_a_namespace(operator) -> None:
     assert "slo" in operator.status["history"][-1]["cause"]
 
 
+@pytest.mark.slow
 def test_default_steps_are_run_but_never_written_to_the_spec(operator) -> None:
     short = {"strategy": {"type": "Canary"}}
     operator.apply(V1, **short)

@@ -59,6 +59,7 @@ def names(operator: Operator, kind) -> set[str]:
     return {body["metadata"]["name"] for body in operator.store.all(kind)}
 
 
+@pytest.mark.slow
 def test_deleting_the_last_object_of_a_kind_is_detected_after_the_watch_expires(
     server, operator, monkeypatch
 ):
@@ -74,6 +75,7 @@ def test_deleting_the_last_object_of_a_kind_is_detected_after_the_watch_expires(
     eventually(lambda: ("shop", "churn") in asked, within=WITHIN)
 
 
+@pytest.mark.slow
 def test_a_failed_watch_restarts_and_misses_nothing(server, operator):
     server.put(MODEL_DEPLOYMENT, "old", spec={})
     server.put(ROLLOUT_ACTION, "stop", spec={"target": "old", "verb": "Abort"})

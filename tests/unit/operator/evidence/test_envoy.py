@@ -1,5 +1,6 @@
 import json
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sluice_core.types import Arm, GateQuery, Window
@@ -117,6 +118,7 @@ GROWTH = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(GROWTH)
 def test_windows_add_up_to_all_that_was_counted_even_if_bad_is_read_before_total(growth):
     """When the counters are read, the one for failed responses may be ahead of the total."""

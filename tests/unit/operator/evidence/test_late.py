@@ -16,6 +16,7 @@ INTERVAL = 5
 CODES = ("200", "204", "500", "503")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_every_response_is_counted_whichever_counter_arrives_first(seed):
     chance, story = random.Random(seed), Scraped()

@@ -41,6 +41,7 @@ def both_watch(memory: Querier, time: int, told: Counter[tuple[str, str]]) -> No
         memory.add("seldon_model_infer_total", labels, time, value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_no_request_counts_twice_whichever_replica_saw_a_series_first(seed):
     """Requests in the same scrape as a new status code may be missed, but failures never are."""

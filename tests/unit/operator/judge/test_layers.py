@@ -47,6 +47,7 @@ def test_equal_shares_become_safe():
     assert seen(SHIFT, table("ab", (700, 300), (70, 30)), times=60).verdict is Verdict.SAFE
 
 
+@pytest.mark.slow
 def test_safety_waits_for_each_class_that_is_not_rare():
     most = table("abc", (700, 270, 30), (70, 27, 3))
     evidence = seen(SHIFT, most, times=60)

@@ -69,6 +69,7 @@ def laptop(tmp_path):
     return CheckedLaptop.at(tmp_path).wants("1").until(Phase.HEALTHY)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accept", ["input/visits", "input/*"])
 def test_an_incompatible_candidate_gets_no_traffic_until_the_spec_accepts_it(laptop, accept):
     laptop.comparison = INCOMPATIBLE
@@ -107,6 +108,7 @@ def test_a_promotion_reports_what_was_not_checked(laptop):
     assert_message(f"{promoted.message}\n{laptop.explain().sentence}", uri("1"), uri("2"))
 
 
+@pytest.mark.slow
 def test_a_spec_without_a_quality_gate_rolls_back_a_worse_model(laptop):
     steps = [{"mirror": {"percent": 100}}, {"pause": {"duration": "10m"}}]
     laptop.apply(Behaviour(worse=0.3), strategy={"type": "Shadow", "steps": steps})
@@ -213,6 +215,7 @@ def shadow_with_new_input(laptop, *steps, **changes):
     return laptop.apply(strategy=strategy, **changes)
 
 
+@pytest.mark.slow
 def test_a_shadow_mirrors_to_a_candidate_with_a_new_input_and_holds_it_at_the_end(laptop):
     step = {"pause": {"duration": "10s"}}
     status = shadow_with_new_input(laptop, step).status
@@ -227,6 +230,7 @@ def test_a_shadow_mirrors_to_a_candidate_with_a_new_input_and_holds_it_at_the_en
     assert laptop.explain().result == "Promoted"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "verb", [ActionVerb.RESUME, ActionVerb.PROMOTE, ActionVerb.PROMOTE_FULL, ActionVerb.SKIP_STEP]
 )
@@ -239,6 +243,7 @@ def test_no_action_lets_a_candidate_with_a_new_input_serve(laptop, verb):
     assert laptop.status.pause.reason in {PauseReason.INCOMPATIBLE, PauseReason.STEP}
 
 
+@pytest.mark.slow
 def test_a_change_from_shadow_to_canary_gives_a_candidate_with_a_new_input_no_weight(laptop):
     shadow_with_new_input(laptop, {"pause": {"duration": "10m"}})
     status = laptop.apply().run(6).status

@@ -85,6 +85,7 @@ def laptop(tmp_path) -> Laptop:
     return laptop.until(Phase.HEALTHY).run(1)
 
 
+@pytest.mark.slow
 def test_a_moved_alias_waits_for_approval_and_so_does_the_champion(laptop):
     laptop.registry.aliases["challenger"] = "2"
     laptop.run(3)
@@ -143,6 +144,7 @@ def audited(tmp_path) -> AuditedLaptop:
     return laptop.until_stable("v1")
 
 
+@pytest.mark.slow
 def test_an_unavailable_audit_log_holds_a_promotion_but_not_a_rollback(audited):
     audited.deploy("v2").until(Phase.PROGRESSING)
     audited.set_available(is_available=False)

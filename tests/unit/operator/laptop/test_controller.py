@@ -59,6 +59,7 @@ def watched(tmp_path):
     return laptop.wants("v1").run(4)
 
 
+@pytest.mark.slow
 def test_a_good_candidate_is_promoted_and_a_bad_one_rolled_back(laptop):
     laptop.wants("v2").until(Phase.PROGRESSING).until(Phase.HEALTHY)
     laptop.wants("v3", FAILING).until(Phase.ROLLED_BACK)
@@ -141,6 +142,7 @@ def test_a_file_damaged_during_a_rollout_does_not_disable_the_guardrails(laptop)
     assert laptop.home.deployments() == ()
 
 
+@pytest.mark.slow
 def test_a_failure_is_logged_when_it_begins_and_when_it_ends(laptop, caplog):
     caplog.set_level(logging.INFO)
     laptop.wants("v2").run(6)
@@ -257,6 +259,7 @@ def test_an_action_for_another_revision_changes_nothing(laptop):
     assert laptop.status.shown_phase == "Progressing"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behaviour", [None, FAILING], ids=["good", "bad"])
 def test_a_restart_before_every_pass_changes_no_decision(tmp_path, behaviour):
     whole = SimulatedLaptop.at(tmp_path / "whole").wants("v1").run(4)

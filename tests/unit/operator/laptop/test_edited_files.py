@@ -72,6 +72,7 @@ def test_a_copy_under_another_name_is_reported_and_changes_nothing(laptop, file,
     assert laptop.status.stable.name == revision_name("v2")
 
 
+@pytest.mark.slow
 def test_an_unreadable_file_is_logged_and_stops_nothing(laptop, file, caplog):
     other = file.with_name("other.json")
     other.mkdir()

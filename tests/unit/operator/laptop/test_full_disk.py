@@ -11,7 +11,7 @@ from sluice_core.phase import Outcome, Phase
 from support.local import full_disk as laptop_full_disk
 from support.local.simulated import revision_name
 
-pytestmark = pytest.mark.stress
+pytestmark = [pytest.mark.slow, pytest.mark.stress]
 
 V1, V2 = revision_name("v1"), revision_name("v2")
 

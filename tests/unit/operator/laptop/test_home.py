@@ -152,6 +152,7 @@ def test_actions_keep_their_order_after_the_clock_is_set_back(home, monkeypatch)
     assert paused.id < later[0].id < later[1].id
 
 
+@pytest.mark.slow
 def test_old_finished_actions_are_pruned(home):
     for number in range(MAX_FINISHED_ACTIONS + 3):
         home.ask(NAME, ActionVerb.PAUSE, "churn-1", str(number))

@@ -44,11 +44,13 @@ def test_an_unused_state_directory_has_no_lock_owner(home):
     assert not home.root.exists()
 
 
+@pytest.mark.slow
 def test_the_lock_owner_is_identified_by_its_pid(home):
     with another_process(home) as process:
         assert lock_owner_pid(home) == process.pid
 
 
+@pytest.mark.slow
 def test_a_second_process_is_refused_with_the_owner_pid_and_a_remedy(home):
     with another_process(home) as process:
         names, pid = (home.root, process.pid, "sluice down"), rf"\b{process.pid}\b"
@@ -56,6 +58,7 @@ def test_a_second_process_is_refused_with_the_owner_pid_and_a_remedy(home):
             pass
 
 
+@pytest.mark.slow
 def test_killing_the_owner_releases_the_lock(home):
     with another_process(home) as process:
         process.send_signal(signal.SIGKILL)
@@ -65,6 +68,7 @@ def test_killing_the_owner_releases_the_lock(home):
             assert (home.root / "lock").read_text() == str(os.getpid())
 
 
+@pytest.mark.slow
 def test_two_state_directories_can_be_locked_at_once(home, tmp_path):
     other = Home(root=tmp_path / "other")
     with another_process(home) as process, hold_lock(other):

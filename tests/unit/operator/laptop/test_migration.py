@@ -38,6 +38,7 @@ def test_the_status_is_migrated_exactly(root):
     assert home.deployments() == (NAME, "fraud")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behaviour", [HEALTHY, FAILING])
 def test_the_canary_resumes_where_it_stopped(root, behaviour):
     laptop = SimulatedLaptop(home=open_home(root))

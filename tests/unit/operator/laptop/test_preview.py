@@ -98,6 +98,7 @@ def laptop(tmp_path):
     return PreviewLaptop.at(tmp_path).wants("1").until(Phase.HEALTHY)
 
 
+@pytest.mark.slow
 def test_gates_start_from_scratch_after_the_sign_off_and_the_settling_time(laptop):
     laptop.open().restart()
     laptop.run(3)
@@ -181,12 +182,14 @@ def test_a_candidate_without_a_digest_cannot_be_signed_off(laptop):
     assert "set spec.model.digest" in laptop.status.message
 
 
+@pytest.mark.slow
 def test_a_return_to_an_earlier_stable_revision_needs_no_testers(laptop):
     laptop.open().decide().until(Phase.HEALTHY)
     laptop.home.apply(wanted("1", strategy={"type": "Canary", "steps": STEPS}))
     assert (laptop.run(3).status.weight, laptop.heard("PreviewOpened")) == (20, 1)
 
 
+@pytest.mark.slow
 def test_if_the_class_requires_a_tester_only_a_third_person_ends_the_preview(laptop):
     laptop.home.objects.create(GOVERNANCE_POLICY, policy_body(minimumClass="High"))
     laptop.apply(governance=GOVERNANCE).wait_for("WaitingForClearance")

@@ -31,6 +31,7 @@ def laptop(tmp_path):
     return SegmentedLaptop.at(tmp_path).wants("1").until(Phase.HEALTHY)
 
 
+@pytest.mark.slow
 def test_harm_in_a_default_segment_is_named_everywhere_and_stays_text(laptop, tmp_path):
     laptop.apply().label(GOOD, HARMED._replace(value="[/b]<i>\n"))
     name, view = "group=[/b]<i>\\n", laptop.view
@@ -89,6 +90,7 @@ def test_a_promotion_names_thin_segments_and_columns_that_were_not_judged(laptop
     assert_message(laptop.quality["message"], "group=rare", "region")
 
 
+@pytest.mark.slow
 def test_a_named_column_blocks_until_it_is_removed_and_no_label_is_lost(laptop):
     laptop.apply(by=["group"]).label(GOOD._replace(value=ABSENT))
     assert laptop.status.phase is Phase.SHADOWING
@@ -96,6 +98,7 @@ def test_a_named_column_blocks_until_it_is_removed_and_no_label_is_lost(laptop):
     assert laptop.apply(by=[]).run(20).status.stable.uri == uri("2")
 
 
+@pytest.mark.slow
 def test_a_running_attempt_keeps_its_evidence_when_default_columns_appear(laptop):
     laptop.comparison = replace(WITH_GROUP, segments=())
     laptop.apply().label(pairs("a", 300, worse=20, better=20))
@@ -105,6 +108,7 @@ def test_a_running_attempt_keeps_its_evidence_when_default_columns_appear(laptop
     assert all(one.equal for one in laptop.home.replay(NAME, 2))
 
 
+@pytest.mark.slow
 def test_segments_survive_a_restart_while_the_interface_cannot_be_read(laptop):
     before = laptop.apply().label(GOOD, pairs("b", 0, waiting=400)).run(40).evidence.segments
     laptop.comparison = ModelComparison(unknown="Prometheus is unavailable")
@@ -127,6 +131,7 @@ SHORT = {"maxDuration": "1m", "onInconclusive": "Rollback"}
 SPLIT = {"name": "quality", "metric": "Accuracy", "labels": {"maturity": "1m"}}
 
 
+@pytest.mark.slow
 def test_default_columns_delay_safe_only_until_the_maximum_duration(laptop):
     laptop.apply(analysis=SHORT).label(GOOD, pairs("b", 0, waiting=400))
     assert laptop.status.phase is Phase.SHADOWING
@@ -137,6 +142,7 @@ def test_default_columns_delay_safe_only_until_the_maximum_duration(laptop):
     assert all(one.equal for one in laptop.home.replay(NAME, 2))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "labelled"), [({"by": ["group"]}, GOOD), ({}, pairs("a", 200, 20, 20))]
 )
@@ -181,6 +187,7 @@ def split_window(labels, users=0):
     )
 
 
+@pytest.mark.slow
 def test_stable_gets_time_to_record_a_default_column(laptop):
     start_canary(laptop, 20).labels = split_window(50_000)
     assert laptop.run(40).evidence.verdict is Verdict.INCONCLUSIVE
@@ -189,6 +196,7 @@ def test_stable_gets_time_to_record_a_default_column(laptop):
     assert laptop.run(90).status.stable.uri == uri("2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("users", "version"), [(50_000, "2"), (0, "1")])
 def test_safety_lasts_across_steps_only_if_users_were_counted(laptop, users, version):
     laptop.comparison = replace(WITH_GROUP, segments=())
@@ -196,6 +204,7 @@ def test_safety_lasts_across_steps_only_if_users_were_counted(laptop, users, ver
     assert laptop.run(40).status.stable.uri == uri(version)
 
 
+@pytest.mark.slow
 def test_the_status_reports_that_a_gate_needs_new_users(laptop):
     laptop.comparison = replace(WITH_GROUP, segments=())
     start_canary(laptop, 20).labels = split_window(200, users=200)

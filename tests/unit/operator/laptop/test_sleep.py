@@ -25,6 +25,7 @@ def laptop(tmp_path):
     return SimulatedLaptop(home=home, world=DozingWorld()).wants("v1").run(4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarted", [False, True], ids=["asleep", "down"])
 def test_a_bake_resumes_after_a_suspend_and_runs_its_full_duration(laptop, restarted):
     laptop.home.apply(wanted("v2", rollback={"bake": "60s"}))
@@ -37,6 +38,7 @@ def test_a_bake_resumes_after_a_suspend_and_runs_its_full_duration(laptop, resta
     assert all(replayed.equal for replayed in laptop.home.replay(NAME, 2))
 
 
+@pytest.mark.slow
 def test_briefly_unavailable_servers_cause_no_rollback_after_a_suspend(laptop):
     laptop.wants("v2").until(Phase.PROGRESSING)
     laptop.world.dozing = True

@@ -44,6 +44,7 @@ def laptop(tmp_path) -> Laptop:
     return laptop
 
 
+@pytest.mark.slow
 def test_gates_of_a_template_promote_and_roll_back(laptop):
     laptop.borrows("v2").until(Phase.PROGRESSING).until(Phase.HEALTHY)
     laptop.borrows("v3", FAILING).until(Phase.ROLLED_BACK)

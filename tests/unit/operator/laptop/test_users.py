@@ -61,6 +61,7 @@ def laptop(tmp_path):
     return UsersLaptop.at(tmp_path).wants("1").until(Phase.HEALTHY)
 
 
+@pytest.mark.slow
 def test_no_gate_is_safe_until_the_dominant_user_is_gone(laptop):
     laptop.apply(DOMINATED).run(30)
     laptop.users = None  # the gateway cannot be read
@@ -75,6 +76,7 @@ def test_no_gate_is_safe_until_the_dominant_user_is_gone(laptop):
     laptop.assert_replays()
 
 
+@pytest.mark.slow
 def test_harm_is_proven_despite_a_dominant_user_and_names_the_unit(laptop):
     laptop.apply(DOMINATED, Behaviour(error_rate=0.15)).until(Phase.ROLLED_BACK)
     assert "Gate errors: harm proven" in laptop.view["message"]

@@ -34,12 +34,14 @@ def strain_of(process: Process, seconds: float = 0.5) -> CpuActivity:
     return process.cpu_time().activity_since(before)
 
 
+@pytest.mark.slow
 def test_a_program_that_sleeps_is_idle(started):
     process = started("/bin/sleep", "600")
     time.sleep(0.5)  # starting up uses CPU time
     assert strain_of(process) is CpuActivity.IDLE
 
 
+@pytest.mark.slow
 def test_programs_that_compete_for_one_cpu_are_starved(started):
     crowd = [started(sys.executable, "-c", SPIN) for _ in range(4)]
     time.sleep(0.5)

@@ -99,6 +99,7 @@ def list_types(endpoint):
 ROLLBACK = ["started", "promoted", "started", "rolled_back"]
 
 
+@pytest.mark.slow
 def test_a_rollout_sends_signed_cloud_events(local, hook):
     local.wants("1").until(Phase.HEALTHY)
     local.home.apply(wanted("2", strategy=APPROVAL))
@@ -124,6 +125,7 @@ def test_a_rollout_sends_signed_cloud_events(local, hook):
     assert (local.stored.notifications, local.condition.status) == ((), "True")
 
 
+@pytest.mark.slow
 def test_an_undo_during_the_bake_is_a_rollback_and_a_later_one_has_the_reason_undo(local, hook):
     local.wants("1").until(Phase.HEALTHY)
     local.home.apply(wanted("2", strategy={"type": "Immediate"}, rollback={"bake": "1h"}))

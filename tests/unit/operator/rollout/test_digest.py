@@ -101,6 +101,7 @@ def test_earlier_records_replay_exactly(commit, is_reworded, monkeypatch):
     assert [one.decision.status.message for one in replay if not one.equal] == []
 
 
+@pytest.mark.slow
 def test_decisions_that_an_earlier_run_shows_are_verified_after_rewording(monkeypatch):
     reword_everything(monkeypatch)
     pairs = list(zip(read_lines(), replay_entries(read_entries()), strict=True))
@@ -109,6 +110,7 @@ def test_decisions_that_an_earlier_run_shows_are_verified_after_rewording(monkey
     assert find_mismatch(line["shown"] | {"message": "edited"}, replayed).startswith("message")
 
 
+@pytest.mark.slow
 def test_the_earlier_records_cover_exactly_the_codes_that_have_a_frozen_text():
     texts = [
         text
@@ -142,6 +144,7 @@ def test_rewording_changes_no_digest_of_codes(compute, monkeypatch):
     assert whole[:16] == DIGEST_OF_ALL_DIGESTS[compute]
 
 
+@pytest.mark.slow
 def test_a_record_replays_on_a_processor_whose_logarithms_differ_in_the_last_bit(monkeypatch):
     results = decide_recorded_passes()
     entries = [record(JournalEncoder(), one.spec, one.before, one.seen)[0] for one in results]
@@ -221,6 +224,7 @@ def test_a_new_status_field_changes_no_digest(monkeypatch):
     assert (compute_digest(later), compute_digest_v1(later)) == before
 
 
+@pytest.mark.slow
 def test_codes_and_parameters_survive_json_and_pickle():
     for result in decide_recorded_passes():
         expected = compute_digest(result.after)

@@ -34,6 +34,7 @@ def read_run(stage, attempt):
     return stage.home.objects.get(ROLLOUT_RUN, NAMESPACE, run_name(NAME, attempt))
 
 
+@pytest.mark.slow
 def test_a_complete_rollout_passes_with_its_gates_and_policy(stage):
     claim = stage.deploy("v2").finish().read_claim(2)
     assert (claim.stage, claim.deployment, claim.result) == ("staging", NAME, "Passed")
@@ -49,6 +50,7 @@ def test_a_complete_rollout_passes_with_its_gates_and_policy(stage):
     assert stage.read_claim(2).policy_digest == claim.policy_digest
 
 
+@pytest.mark.slow
 def test_soak_time_grows_while_the_model_serves_and_not_afterwards(stage):
     stage.pass_time(timedelta(days=20))
     claim = stage.run(3).read_claim(1)
@@ -70,11 +72,13 @@ def test_skipped_steps_are_named(stage, verb, skipped):
     assert (claim.result, claim.skipped_steps) == ("Skipped", skipped)
 
 
+@pytest.mark.slow
 def test_passing_an_approval_step_is_not_a_skip(stage):
     stage.deploy("v2", **canary({"approval": {}}, *STEPS)).until(Phase.PROGRESSING)
     assert stage.act(ActionVerb.PROMOTE).finish().read_claim(2).result == "Passed"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("is_signed_off", "skipped"), [(True, ()), (False, (1,))])
 def test_a_preview_passes_only_with_a_sign_off(stage, is_signed_off, skipped):
     plan = canary({"preview": {"testers": [TESTER]}}, *STEPS)
@@ -101,6 +105,7 @@ def test_proceeding_without_a_verdict_is_unproven(stage):
     assert (claim.result, claim.unproven_gates) == ("Unproven", ("errors",))
 
 
+@pytest.mark.slow
 def test_a_record_that_lost_a_decision_does_not_pass(stage):
     run = read_run(stage.deploy("v2").finish(), 2)
     kept = [one for one in run["status"]["decisions"] if one["reason"] != "Promoting"]
@@ -115,6 +120,7 @@ def test_a_rollback_is_signed_as_one(stage):
     assert stage.read_claim(1).result == "FirstModel"
 
 
+@pytest.mark.slow
 def test_nothing_is_signed_during_the_bake_and_an_undo_restarts_the_soak(stage):
     stage.deploy("v2", **BAKE).finish(Phase.BAKING)
     assert stage.read_claim(2) is None
@@ -123,6 +129,7 @@ def test_nothing_is_signed_during_the_bake_and_an_undo_restarts_the_soak(stage):
     assert stage.read_claim(1).soak < timedelta(seconds=5)
 
 
+@pytest.mark.slow
 def test_an_undo_after_the_bake_withdraws_the_pass(stage):
     assert stage.deploy("v2").finish().read_claim(2).result == "Passed"
     stage.act(ActionVerb.UNDO).finish(Phase.ROLLED_BACK)
@@ -130,6 +137,7 @@ def test_an_undo_after_the_bake_withdraws_the_pass(stage):
     assert stage.read_claim(3) is None
 
 
+@pytest.mark.slow
 def test_returning_to_the_earlier_model_withdraws_the_pass(stage):
     stage.deploy("v2").finish().deploy("v1").finish()
     assert [stage.read_claim(one).result for one in (2, 3)] == ["RolledBack", "Passed"]

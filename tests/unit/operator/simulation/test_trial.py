@@ -49,6 +49,7 @@ def trial(spec: Spec = CANARY, rate: float = 50.0, times: float = 1.0, **more) -
     return Trial(spec=spec, users=users, candidate=worse)
 
 
+@pytest.mark.slow
 def test_the_seed_determines_the_result():
     assert run_trial(trial(times=4), 3) == run_trial(trial(times=4), 3)
     assert run_trial(trial(times=4), 3) != run_trial(trial(times=4), 4)
@@ -68,6 +69,7 @@ def test_a_bad_candidate_is_rolled_back_and_the_gate_is_named():
     assert ending.hurt == pytest.approx(ending.exposed * 19 * 0.005)
 
 
+@pytest.mark.slow
 def test_an_inconclusive_analysis_pauses_or_rolls_back_at_its_deadline():
     slow = {"rate": 0.5}
     paused = run_trial(trial(spec_of({"setWeight": 10}, check("slo")), **slow), 1)
@@ -89,6 +91,7 @@ def test_a_candidate_that_never_gets_ready_is_rolled_back():
     assert run_trial(broken, 1).end is TrialOutcome.ROLLED_BACK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", Profile)
 def test_a_healthy_candidate_survives_every_profile(profile):
     endings = [run_trial(trial(profile=profile), seed).end for seed in range(8)]
@@ -101,6 +104,7 @@ def test_a_plan_that_takes_days_is_polled_less_often():
     assert timedelta(seconds=10) < choose_poll_interval(days) < timedelta(seconds=20)
 
 
+@pytest.mark.slow
 def test_the_time_to_a_verdict_is_inversely_proportional_to_traffic():
     gate, place = CANARY.gate("slo"), TrafficShare(weight=10)
     fast, slow = (
@@ -113,6 +117,7 @@ def test_the_time_to_a_verdict_is_inversely_proportional_to_traffic():
     assert fast.within == 1.0
 
 
+@pytest.mark.slow
 def test_an_infeasible_analysis_is_reported_with_alternatives():
     users = Users(traffic=Traffic(per_second=1.0))
     spec = spec_of({"setWeight": 5}, check("errors", maxDuration="1h"))
@@ -134,6 +139,7 @@ def test_a_rehearsal_includes_the_built_in_quality_guardrail():
     assert (ending.end, ending.cause) == (TrialOutcome.ROLLED_BACK, "canary-quality")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rate", [10.0, 1000.0])
 def test_the_estimated_time_to_a_verdict_matches_rollouts_that_allow_for_bursts(rate):
     spec = spec_of({"setWeight": 50}, check("errors", maxDuration="20h"), rollback={"bake": "0s"})
