@@ -6,7 +6,7 @@ from sluice.services.access import Access
 from sluice.services.kept_lists import KeptLists
 from sluice.services.target import Target
 from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import ForbiddenError
+from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from support.admission.objects import deployment
@@ -128,6 +128,25 @@ def test_objects_are_listed_again_when_old_and_after_a_gap(plane, admin, listing
         refresh(plane, VIEWER, kept)
         counts.append(len(listings))
     assert counts == [1, 1, 2, 3]
+
+
+def test_objects_are_listed_if_a_watch_fails(plane, admin, listings, monkeypatch):
+    def fail(*_):
+        raise UnavailableError("the watch cache is starting", code="ServerError")
+
+    kept = KeptLists(lambda: 0.0)
+    monkeypatch.setattr(KubernetesClient, "update_list", fail)
+    assert refresh(plane, VIEWER, kept) == refresh(plane, VIEWER, kept)
+    assert listings == [SHOP, SHOP]
+
+
+def test_an_updated_list_keeps_the_order_of_the_api_server(plane, admin):
+    prefix = SHOP.partition("-")[0]
+    admin.post("/api/v1/namespaces", json={"metadata": {"name": prefix}}).raise_for_status()
+    admin.post(resource(prefix), json=deployment()).raise_for_status()
+    api = KubernetesClient(login(plane.kubeconfig))
+    listed = api.list(MODEL_DEPLOYMENT)
+    assert api.update_list(MODEL_DEPLOYMENT, "", listed) == listed
 
 
 def test_a_list_whose_changes_are_no_longer_known_is_not_updated(plane, admin):

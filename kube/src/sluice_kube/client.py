@@ -191,6 +191,7 @@ class KubernetesClient:
         """Yield the type and object of each event for one second. An `ERROR` has no object."""
         request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
         query = {"watch": "true", "resourceVersion": str(version), "timeoutSeconds": "1"}
+        self._check_retry_after(request)
         for line in self._stream(request, query, {}):
             try:
                 event = orjson.loads(line)
@@ -509,8 +510,9 @@ def read_lines(blocks: Iterable[bytes]) -> Iterator[str]:
         yield rest.decode(errors="replace")
 
 
-def _key_of(body: Object) -> tuple[str, str]:
-    return namespace_of(body), name_of(body)
+def _key_of(body: Object) -> str:
+    """Return the text by which the API server sorts a list."""
+    return f"{namespace_of(body)}/{name_of(body)}"
 
 
 def _identify_version(body: Object) -> tuple[str, str]:

@@ -243,6 +243,7 @@ class Access:
         """Return the objects of each namespace in which RBAC allows the request."""
         api = self._session.api
         if updated := self._kept.update(api, kind, scopes, is_refresh=self._is_refresh):
+            self._is_refresh = False  # a watch of another kind would take another second
             return updated
         results = ((scope, _list(api.list, kind, scope)) for scope in scopes)
         lists = {scope: found for scope, found in results if found is not None}

@@ -3,12 +3,12 @@
 import time
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from threading import Lock
 from typing import Final
 
 from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import ForbiddenError
+from sluice_kube.errors import ClusterError
 from sluice_kube.interface import ObjectList
 from sluice_kube.resources import Kind
 
@@ -17,7 +17,7 @@ MIN_OBJECTS: Final = 250
 MAX_GAP_SECONDS: Final = 10.0
 """After a longer gap, there may be more changes than a watch delivers in its second."""
 MAX_AGE_SECONDS: Final = 60.0
-"""A watch does not confirm that it is up to date, so the objects are listed at least this often."""
+"""A watch can lag, and a CRD's new defaults change no version, so lists are repeated this often."""
 _MAX_WATCHES: Final = 32
 
 
@@ -57,7 +57,7 @@ class KeptLists:
         compare the versions of all objects instead.
 
         Raises:
-            ClusterError: The API server is unavailable, or rejected the credentials.
+            ClusterError: The API server does not respond.
         """
         now = self._clock()
         with self._lock:
@@ -76,7 +76,9 @@ class KeptLists:
         def read_changes(scope: str) -> ObjectList | None:
             try:
                 return read(kind, scope, kept[scope].objects)
-            except ForbiddenError:
+            except ClusterError as error:
+                if error.code == "ConnectionFailed":  # a list would wait for the same timeout
+                    raise
                 return None
 
         with ThreadPoolExecutor(_MAX_WATCHES) as pool:
@@ -85,7 +87,5 @@ class KeptLists:
         with self._lock:
             for scope, objects in lists.items():
                 if self._kept.get((kind, scope)) is kept[scope]:
-                    listed_at = kept[scope].listed_at if is_refresh else now
-                    fresh = _Kept(objects=objects, listed_at=listed_at, updated_at=now)
-                    self._kept[kind, scope] = fresh
+                    self._kept[kind, scope] = replace(kept[scope], objects=objects, updated_at=now)
         return lists if len(lists) == len(scopes) else {}
