@@ -101,10 +101,11 @@ test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
 	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
 
-suites: environments integration-programs ## Run the changed suites of tests/suites.toml, so that CI can omit them; SUITES="spark dvc" selects others
+suites: environments ## Run the changed suites of tests/suites.toml, so that CI can omit them; SUITES="spark dvc" selects others
 	@set -e; names=$${SUITES:-$$(PYTHONPATH=tests .venv/bin/python -m support.suites changed)}; \
 	[ -n "$$names" ] || { echo 'No suite has changed.'; exit; }; \
-	case " $$names " in *' images '*) $(SUBMAKE) parts ;; esac; \
+	$(SUBMAKE) integration-programs; \
+	case " $$names " in *' images '*) OMITTED_SUITES= IMAGE_BUILDER=node $(SUBMAKE) parts ;; esac; \
 	$(PYTEST) --suites "$$names" -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
 
 integration-programs: control-plane helm debian-programs ## Install the programs that the integration tests start
@@ -163,9 +164,10 @@ e2e-images: environments $(PARTS)
 	$(PYTEST) tests/images tests/e2e/test_port_forward.py --ignore tests/images/test_stand_ins.py --timeout 900
 
 e2e-stack: environments $(PARTS)
-	@# these charts request CPU, so the node has no room for them beside the stack
-	$(PYTEST) tests/images/test_stand_ins.py --timeout 900
-	$(PYTEST) tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
+	@# the first file kills the node's programs, so it must end before `e2e-beside` reaches the node;
+	@# the charts of the second request CPU, so the node has no room for them beside the stack
+	$(PYTEST) tests/e2e/test_node.py tests/images/test_stand_ins.py --timeout 900
+	$(PYTEST) tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
 
 production: environments parts ## Test the examples of docs/operations/production.md on the node; also needs micromamba
 	tools/node/node build add-ons

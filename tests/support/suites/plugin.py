@@ -5,7 +5,13 @@ from collections.abc import Callable
 
 import pytest
 
-from support.suites.catalog import LOCK, Suite, read_suites, record
+from support.suites.catalog import LOCK, Suite, read_lock, read_suites, record
+
+_INCOMPATIBLE_OPTIONS = (
+    *("file_or_dir", "keyword", "markexpr", "deselect", "ignore", "ignore_glob", "tier"),
+    *("lf", "stepwise", "rewrite", "update_snapshots"),
+)
+"""Options that omit tests, or with which an assertion cannot fail."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -38,45 +44,53 @@ class Omitter:
 
 
 class Recorder:
-    """Selects all tests of suites, and records which suites have passed."""
+    """Selects all tests of suites, and records the suites in which every test has passed."""
 
     def __init__(self, config: pytest.Config, suites: dict[str, Suite]) -> None:
-        narrowing = ("file_or_dir", "keyword", "markexpr", "deselect", "ignore", "tier", "lf")
-        if any(getattr(config.option, name, None) for name in narrowing):
-            raise pytest.UsageError("--suites runs whole suites; remove the other selection")
+        if any(getattr(config.option, name, None) for name in _INCOMPATIBLE_OPTIONS):
+            raise pytest.UsageError("--suites checks whole suites; remove the other selection")
         config.args = [str(config.rootpath / path) for one in suites.values() for path in one.paths]
+        read_lock(config.rootpath)  # report a damaged file before the tests run
         self._suites = suites
         self._is_worker = hasattr(config, "workerinput")
         # taken first, so that a file that is edited during the run does not count as tested
         self._digests = {} if self._is_worker else {k: one.digest() for k, one in suites.items()}
+        self._selected: set[str] = set()
         self._passed: set[str] = set()
-        self._failed: set[str] = set()
+        self._failed_suites: set[str] = set()
 
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list) -> None:
         _deselect(config, items, lambda one: not _find_names(self._suites, one))
+        self._selected.update(item.nodeid for item in items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_node_collection_finished(self, ids: list[str]) -> None:
+        self._selected.update(ids)
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
-        if report.failed:
-            self._failed |= self._suites.keys()
+        if not report.passed:
+            self._failed_suites |= self._suites.keys()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
-            self._failed |= _find_names(self._suites, report.nodeid)
+            self._failed_suites |= _find_names(self._suites, report.nodeid)
         elif report.passed and report.when == "call":
-            self._passed |= _find_names(self._suites, report.nodeid)
+            self._passed.add(report.nodeid)
 
     def pytest_terminal_summary(
-        self, terminalreporter: pytest.TerminalReporter, exitstatus: int, config: pytest.Config
+        self, terminalreporter: pytest.TerminalReporter, config: pytest.Config
     ) -> None:
-        has_failed_late = exitstatus == pytest.ExitCode.TESTS_FAILED and not config.option.maxfail
-        is_complete = exitstatus == pytest.ExitCode.OK or has_failed_late
-        passed = self._passed - self._failed if is_complete else set()
-        if self._is_worker or not (ended := passed | self._failed):
+        if self._is_worker:
             return
-        record(config.rootpath, {k: self._digests[k] if k in passed else None for k in ended})
+        passed = {name: self._digests[name] for name in self._suites if self._has_passed(name)}
+        record(config.rootpath, passed | dict.fromkeys(self._failed_suites))
         terminalreporter.write_sep("=", f"suites: commit {LOCK}")
         for name in self._suites:
             terminalreporter.write_line(f"{name}: {'passed' if name in passed else 'NOT PASSED'}")
+
+    def _has_passed(self, name: str) -> bool:
+        tests = set(filter(self._suites[name].contains, self._selected))
+        return bool(tests) and tests <= self._passed and name not in self._failed_suites
 
 
 def _find_suites(config: pytest.Config, names: str) -> dict[str, Suite]:

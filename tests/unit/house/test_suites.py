@@ -5,12 +5,13 @@ import sys
 
 import pytest
 from support.house import ROOT
-from support.suites.catalog import DEFINITIONS, find_unchanged, read_suites, record
+from support.suites.catalog import DEFINITIONS, LOCK, find_unchanged, read_lock, read_suites, record
 
 FILES = {
     ".gitignore": "*.pyc",
     "pytest.ini": "",
     "uv.lock": "",
+    "serving/uv.lock": "",
     "a/code.py": "",
     "b/code.py": "",
     "tests/test_a.py": "def test_a(): ...",
@@ -49,6 +50,7 @@ def run_pytest(root, *options, **variables):
         ("a/new.py", ["b"]),
         ("a/code.pyc", ["a", "b"]),
         ("tests/test_b.py", ["a"]),
+        ("tests/conftest.py", []),
         ("uv.lock", []),
     ],
 )
@@ -56,6 +58,19 @@ def test_a_file_changes_the_suites_that_depend_on_it(root, name, unchanged):
     record_all(root)
     (root / name).write_text("# edited")
     assert find_unchanged(root) == unchanged
+
+
+def test_links_to_folders_and_permissions_count(root):
+    record_all(root)
+    (root / "a" / "link").symlink_to("../b")
+    (root / "b" / "code.py").chmod(0o755)
+    assert find_unchanged(root) == []
+
+
+def test_a_merge_conflict_is_reported(root):
+    (root / LOCK).write_text("<<<<<<< HEAD")
+    with pytest.raises(ValueError, match=LOCK):
+        find_unchanged(root)
 
 
 def test_a_path_without_files_is_an_error(root):
@@ -76,7 +91,7 @@ def test_only_suites_that_pass_are_recorded_and_omitted(root, workers):
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [("-k", "test_a"), ("--collect-only",), ("-x",)], ids=str)
 def test_a_partial_run_records_no_pass(root, options):
-    run_pytest(root, "--suites", "a b", *options, BROKEN="1")
+    run_pytest(root, "--suites", "b a", *options, BROKEN="1")
     assert find_unchanged(root) == []
 
 
@@ -90,11 +105,20 @@ def test_a_file_that_cannot_be_imported_fails_its_suite(root):
     assert find_unchanged(root) == []
 
 
+@pytest.mark.slow
+def test_a_suite_with_a_skipped_test_has_not_passed(root):
+    text = "import pytest\ndef test_a(): ...\ndef test_other(): pytest.skip()"
+    (root / "tests" / "test_a.py").write_text(text)
+    run_pytest(root, "--suites", "a b")
+    assert find_unchanged(root) == ["b"]
+
+
 def test_omitting_all_selected_tests_is_no_failure(root):
     assert run_pytest(root, "tests/test_a.py", OMITTED_SUITES="a").returncode == 0
 
 
 @pytest.mark.slow
-def test_the_files_of_our_suites_exist():
+def test_our_suites_have_their_files_and_a_valid_lock():
     suites = read_suites(ROOT)
+    assert read_lock(ROOT).keys() <= suites.keys()
     assert len({suite.digest() for suite in suites.values()}) == len(suites)
