@@ -71,8 +71,8 @@ def integration(*values: object) -> Any:
 
 
 def require_integration(program: str) -> None:
-    """Fail a test of the fast tier, which must pass on a machine that has only Python."""
-    if _running and _find_tier(_running[-1]) == "fast":
+    """Fail a fast or `slow` test, which must pass on a machine that has only Python."""
+    if _running and not any(map(_running[-1].get_closest_marker, ("integration", "e2e"))):
         pytest.fail(f"This test needs {program}. Mark it with `pytest.mark.integration`.")
 
 

@@ -32,6 +32,12 @@ def test_a_fast_test_cannot_get_the_api_server():
         programs()
 
 
+@pytest.mark.slow
+def test_a_slow_test_cannot_get_the_api_server():
+    with pytest.raises(pytest.fail.Exception, match="integration"):
+        programs()
+
+
 def test_the_folders_of_the_tiers_exist():
     folders = [folder for listed in FOLDERS.values() for folder in listed]
     assert [folder for folder in folders if not (ROOT / "tests" / folder).is_dir()] == []
