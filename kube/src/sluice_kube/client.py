@@ -170,9 +170,8 @@ class KubernetesClient:
         This lists only the metadata, and takes the changed objects from a watch. It needs more CPU
         time than `update_list`, but does not wait for the watch to end.
         """
-        request = RequestInfo(verb="list", kind=kind, namespace=namespace)
-        answer = self._send("GET", request, headers={"Accept": METADATA_LIST})
-        wanted = [_identify_version(one) for one in answer["items"] or ()]
+        listed = self.list_metadata(kind, namespace)
+        wanted = [_identify_version(one) for one in listed]
         known = {_identify_version(one): one for one in earlier}
         if missing := set(wanted) - known.keys():
             for change, body in self._watch_briefly(kind, namespace, earlier.version):
@@ -182,8 +181,9 @@ class KubernetesClient:
                 missing.discard(_identify_version(body))
                 if not missing:
                     break
-        version = int(answer["metadata"]["resourceVersion"])
-        return None if missing else ObjectList((known[one] for one in wanted), version=version)
+        if missing:
+            return None
+        return ObjectList((known[one] for one in wanted), version=listed.version)
 
     def _watch_briefly(
         self, kind: Kind, namespace: str, version: int
@@ -200,10 +200,11 @@ class KubernetesClient:
             change = event["type"]
             yield change, {} if change == "ERROR" else self._object(kind, event["object"])
 
-    def list_metadata(self, kind: Kind, namespace: str = "") -> Sequence[Object]:
+    def list_metadata(self, kind: Kind, namespace: str = "") -> ObjectList:
         """Return only the `metadata` of all objects of a kind."""
         request = RequestInfo(verb="list", kind=kind, namespace=namespace)
-        return tuple(self._send("GET", request, headers={"Accept": METADATA_LIST})["items"] or ())
+        answer = self._send("GET", request, headers={"Accept": METADATA_LIST})
+        return ObjectList(answer["items"] or (), version=int(answer["metadata"]["resourceVersion"]))
 
     def create(self, kind: Kind, body: Object) -> Object:
         """See `KubernetesApi`.
