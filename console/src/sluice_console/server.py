@@ -16,13 +16,16 @@ from starlette.types import ASGIApp
 
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
+from sluice_console.rendering import load_templates
 
 DEFAULT_PORT: Final = 9080
 _SHUTDOWN_SECONDS: Final = 2
 
 
 def tune_process() -> None:
-    """Collect garbage less often, which halves the time to parse a long list of objects."""
+    """Shorten the first request, and those that parse a long list of objects."""
+    load_templates().get_template("console/overview.html")
+    gc.freeze()  # a full collection would scan all imported modules
     gc.set_threshold(50_000)
 
 
