@@ -2,7 +2,8 @@
 
 The objects are copies of deployments that the real controller has reconciled, each with ten
 finished attempts. The console is its own process, and reads a state directory or a real API server.
-On the API server, the status of 40 deployments changes before each request.
+On the API server, the status of 40 deployments changes before each request. Each time is the
+median of seven requests.
 """
 
 import argparse
@@ -16,7 +17,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Any
+from timeit import repeat
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 from console_process import read_cpu, run_console
@@ -54,6 +56,14 @@ GATES = [
 ]
 
 
+class Load(NamedTuple):
+    """One request for the overview."""
+
+    seconds: float
+    cpu_seconds: float
+    page: str
+
+
 def main() -> int:
     """Measure, print and save the times. Return 1 if the overview is too slow."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -70,28 +80,35 @@ def main() -> int:
             rows.append(measure_local(folder, bodies))
         if given.only != "local":
             rows.append(measure_cluster(folder, bodies))
-    claims = [
-        {
-            "claim": f"overview of {size:,} deployments {row['place']}: {row['seconds']:.2f} s, at"
-            f" most {LIMIT_SECONDS:g} s; {row['cpu_seconds']:.2f} CPU s; the first request takes"
-            f" {row['first_seconds']:.2f} s and {row['first_cpu_seconds']:.2f} CPU s",
-            "holds": row["seconds"] <= LIMIT_SECONDS,
-        }
-        for row in rows
-    ] + [
-        {
-            "claim": f"overview of {size:,} deployments {row['place']}: a change shows after up to"
-            f" {row['delay_seconds']:.1f} s, at most {DELAY_SECONDS:g} s; a refresh takes"
-            f" {row['refresh_seconds']:.2f} s and {row['refresh_cpu_seconds']:.2f} CPU s",
-            "holds": row["delay_seconds"] <= DELAY_SECONDS,
-        }
-        for row in rows
-    ]
+    claims = [claim for row in rows for claim in list_claims(row, size)]
     RESULT.parent.mkdir(parents=True, exist_ok=True)
     RESULT.write_text(json.dumps({"name": RESULT.stem, "rows": rows, "claims": claims}, indent=2))
     for claim in claims:
         print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")
     return 0 if all(claim["holds"] for claim in claims) else 1
+
+
+def list_claims(row: dict[str, Any], size: int) -> list[dict[str, Any]]:
+    """Compare the times of one installation with their limits."""
+    subject = f"overview of {size:,} deployments {row['place']}"
+    loads = [
+        {
+            "claim": f"{subject}: {name} takes {row[f'{key}seconds']:.2f} s, at most"
+            f" {LIMIT_SECONDS:g} s; {row[f'{key}cpu_seconds']:.2f} CPU s",
+            "holds": row[f"{key}seconds"] <= LIMIT_SECONDS,
+        }
+        for name, key in (("the first load of a new process", "first_"), ("a later load", ""))
+    ]
+    if download := row.get("download_seconds"):
+        ratio = row["first_seconds"] / download
+        loads[0]["claim"] += f"; {ratio:.1f} times the {download:.2f} s to download the list"
+    refresh = {
+        "claim": f"{subject}: a change shows after up to {row['delay_seconds']:.1f} s, at most"
+        f" {DELAY_SECONDS:g} s; a refresh takes {row['refresh_seconds']:.2f} s and"
+        f" {row['refresh_cpu_seconds']:.2f} CPU s",
+        "holds": row["delay_seconds"] <= DELAY_SECONDS,
+    }
+    return [*loads, refresh]
 
 
 def simulate(folder: Path, size: int) -> list[Object]:
@@ -144,6 +161,7 @@ def measure_local(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
 
 def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
     """Measure a real API server. The CPU time includes that of the API server and of etcd."""
+    vars(planes)["GO_SETTINGS"] = ()  # tests limit the servers to one thread, and clusters do not
     plane = planes.ControlPlane.start(folder / "plane")
     try:
         kinds.install_kinds(plane)
@@ -156,6 +174,9 @@ def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
         servers = [plane.api_server_pid, plane.etcd_pid]
         change = partial(change_statuses, api, stored[:: max(1, len(stored) // CHANGES)])
         times = measure(stored, ["--kubeconfig", str(plane.kubeconfig)], servers, change)
+        path = f"/apis/{MODEL_DEPLOYMENT.api_version}/{MODEL_DEPLOYMENT.plural}"
+        downloads = repeat(partial(api.request, "GET", path), repeat=REQUESTS, number=1)
+        times["download_seconds"] = median(downloads)
     finally:
         plane.stop()
     return {"place": f"in {NAMESPACES} namespaces of a real API server", **times}
@@ -171,30 +192,31 @@ def change_statuses(api: KubernetesApi, bodies: list[Object]) -> None:
 def measure(
     stored: Sequence[Object], options: list[str], servers: list[int], change: Callable[[], None]
 ) -> dict[str, Any]:
-    """Load the overview several times and then refresh it. Return the first and median times."""
-    walls, cpus = [], []
+    """Load the overview in several new processes, then load and refresh it in the last one."""
+    firsts = []
+
+    def load(headers: dict[str, str]) -> Load:
+        change()
+        before, began = sum(map(read_cpu, (pid, *servers))), time.perf_counter()
+        page = client.get("/", headers=headers).raise_for_status().text
+        seconds = time.perf_counter() - began
+        assert f">{len(stored):,}</span>" in page, "the overview is incomplete"
+        return Load(seconds, sum(map(read_cpu, (pid, *servers))) - before, page)
+
+    for _ in range(REQUESTS - 1):
+        with run_console(options) as (client, pid):
+            firsts.append(load({}))
     with run_console(options) as (client, pid):
-        for number in range(2 * REQUESTS):
-            headers = {"sluice-refresh": "1"} if number >= REQUESTS else {}
-            change()
-            before, began = [read_cpu(one) for one in (pid, *servers)], time.perf_counter()
-            page = client.get("/", headers=headers).raise_for_status().text
-            walls.append(time.perf_counter() - began)
-            cpus.append([read_cpu(p) - b for p, b in zip((pid, *servers), before, strict=True)])
-            assert f">{len(stored):,}</span>" in page, "the overview is incomplete"
-    interval = float(page.partition('data-refresh="')[2].partition('"')[0])
-    loads, refreshes = slice(1, REQUESTS), slice(REQUESTS, None)
-    return {
-        "seconds": median(walls[loads]),
-        "cpu_seconds": median(map(sum, cpus[loads])),
-        "console_cpu_seconds": median(one[0] for one in cpus[loads]),
-        "refresh_seconds": median(walls[refreshes]),
-        "refresh_cpu_seconds": median(map(sum, cpus[refreshes])),
-        "delay_seconds": interval + TICK_SECONDS + median(walls[refreshes]),
-        "first_seconds": walls[0],
-        "first_cpu_seconds": sum(cpus[0]),
-        "object_bytes": len(json.dumps(stored)) // len(stored),
-    }
+        firsts.append(load({}))
+        loads = [load({}) for _ in range(REQUESTS)]
+        refreshes = [load({"sluice-refresh": "1"}) for _ in range(REQUESTS)]
+    row = {"object_bytes": len(json.dumps(stored)) / len(stored)}
+    for key, found in (("first_", firsts), ("", loads), ("refresh_", refreshes)):
+        row[f"{key}seconds"] = median(one.seconds for one in found)
+        row[f"{key}max_seconds"] = max(one.seconds for one in found)
+        row[f"{key}cpu_seconds"] = median(one.cpu_seconds for one in found)
+    interval = float(refreshes[-1].page.partition('data-refresh="')[2].partition('"')[0])
+    return row | {"delay_seconds": interval + TICK_SECONDS + row["refresh_seconds"]}
 
 
 if __name__ == "__main__":
