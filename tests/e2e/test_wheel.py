@@ -25,7 +25,6 @@ from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
 PIP = (ROOT / ".uv" / "bin" / "pip", "--python", sys.executable)
-URL = f"git+file://{ROOT}"
 CHURN = "/deployments/default/churn"
 SCREENS = (
     *("/", "/incidents", "/features", "/audit", CHURN),
@@ -102,6 +101,18 @@ def wheel(tmp_path_factory) -> Path:
 
 
 @pytest.fixture(scope="module")
+def git_url(tmp_path_factory) -> str:
+    """The URL of a repository with the working tree, so that uncommitted changes are tested."""
+    folder = tmp_path_factory.mktemp("repository")
+    run("git", "init", folder)
+    git = ("git", f"--git-dir={folder}/.git", f"--work-tree={ROOT}")
+    settings = ("-c", "user.name=Test", "-c", "user.email=test@example.com")
+    run(*git, "add", "--all", cwd=ROOT)
+    run(*git, *settings, "commit", "--no-gpg-sign", "--no-verify", "-qm", "Snapshot", cwd=ROOT)
+    return f"git+file://{folder}"
+
+
+@pytest.fixture(scope="module")
 def environment(wheel, tmp_path_factory) -> dict[str, str]:
     """The variables after `uv tool install`, which adds only Sluice's own commands to PATH."""
     folder = tmp_path_factory.mktemp("tool")
@@ -118,14 +129,14 @@ def environment(wheel, tmp_path_factory) -> dict[str, str]:
 
 @pytest.mark.parametrize(
     ("installer", "source"),
-    [(PIP, ROOT), ((UV, "pip"), URL), ((UV, "pip"), f"{URL}#subdirectory=distribution")],
+    [(PIP, "."), ((UV, "pip"), "{}"), ((UV, "pip"), "{}#subdirectory=distribution")],
     ids=["checkout", "url", "subdirectory"],
 )
 def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
-    installer, source, wheel, tmp_path
+    installer, source, git_url, wheel, tmp_path
 ) -> None:
     options = ("--quiet", "--no-deps", "--no-compile", "--target", tmp_path)
-    run(*installer, "install", *options, source, cwd=ROOT)
+    run(*installer, "install", *options, source.format(git_url), cwd=ROOT)
     with ZipFile(wheel) as archive:
         names = archive.namelist()
         metadata = f"sluice-{version()}.dist-info/METADATA"
@@ -165,11 +176,11 @@ def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment
 
 
 @pytest.fixture
-def python_from_url(environment, monkeypatch):
+def python_from_url(environment, git_url, monkeypatch):
     """The Python of an installation from a Git URL, without the calls that macOS lacks."""
     # replacing Sluice in the same environment keeps the bytecode of its libraries
     options = ("--quiet", "--python", sys.executable, "--with", "ipykernel")
-    run(UV, "tool", "install", *options, "--reinstall-package", "sluice", URL, env=environment)
+    run(UV, "tool", "install", *options, "--reinstall-package", "sluice", git_url, env=environment)
     python = find_python(environment)
     (libraries,) = python.parents[1].glob("lib/*/site-packages")
     (origin,) = libraries.glob("sluice-*.dist-info/direct_url.json")
