@@ -39,6 +39,15 @@ def count_freed(folder, *words):
     return {one["kind"]: one["count"] for one in run(folder, "gc", *words)["freed"]}
 
 
+def collect_with_alias(client, work, version):
+    """Collect old models while a version has an alias."""
+    registry = connect(Workspace(root=work).tracking_uri)
+    registry.set_registered_model_alias("loans", "audited", version)
+    result = client.collect_garbage("0s", models=True)
+    registry.delete_registered_model_alias("loans", "audited")
+    return result
+
+
 def test_an_erased_subject_leaves_no_trace_and_its_models_are_listed(tmp_path, runner):
     project, work = load_project(write_people(tmp_path)), tmp_path / "build" / "sluice"
     options = TrainingOptions(file=tmp_path / "sluice.yaml", workspace=work, runner=runner)
@@ -93,5 +102,6 @@ def test_an_erased_subject_leaves_no_trace_and_its_models_are_listed(tmp_path, r
     assert len(erase(tmp_path, KEPT, "--dry-run")["training data"]["affected"]) == 4
 
     next((tmp_path / ".sluice" / "objects").rglob("loans.json")).unlink()
+    assert collect_with_alias(client, work, "1").models == ()
     assert client.collect_garbage("0s", models=True).models == ("models:/loans/1",)
     assert (first.package_path.exists(), second.exists()) == (False, True)

@@ -92,6 +92,16 @@ def test_the_maximum_refused_share_follows_the_holdout_unless_specified(fields, 
     assert choose_max_share(spec, limits.estimate_share(profile)) == pytest.approx(share)
 
 
+@pytest.mark.parametrize(("counts", "commonest"), [({"0": 9, "1": 1}, 0), ({"0": 1, "1": 9}, 1)])
+def test_the_default_replacement_is_the_commonest_class(counts, commonest):
+    profile, target = loan_profile(), LOAN_CONTRACT.target
+    sketch = profile.columns[target].model_copy(update={"categories": counts})
+    profile = profile.model_copy(update={"columns": {target: sketch}})
+    assert (
+        build_class_limits(OutputSpec(), LOAN_CONTRACT, profile, "INT64").replacement == commonest
+    )
+
+
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     folder = tmp_path_factory.mktemp("outputs")

@@ -25,9 +25,9 @@ def test_rows_become_columns_with_the_datatypes_of_the_model():
 
 
 def test_a_tensor_is_split_into_rows_and_nan_is_a_missing_value():
-    tensor = {"shape": [2, 2], "values": [1.0, 2.0, "NaN", 4.0]}
+    tensor = {"shape": [3, 2], "values": [1.0, 2.0, "NaN", 4.0, 5.0, 6.0]}
     message = {"data": {"names": ["distance", "height"], "tensor": tensor}}
-    assert inputs(message)["distance"] == [1.0, None]
+    assert inputs(message)["distance"] == [1.0, None, 5.0]
 
 
 def test_an_unknown_column_of_nested_values_is_forwarded_without_them():

@@ -58,6 +58,15 @@ def test_a_kubeconfig_is_used_in_a_pod_if_the_environment_names_it(write, monkey
         login()
 
 
+def test_in_a_pod_the_namespace_of_the_context_comes_first(write, tmp_path, monkeypatch):
+    (own := tmp_path / "namespace").write_text("of-pod\n")
+    monkeypatch.setattr("sluice_kube.login._NAMESPACE_OF_POD", own)
+    monkeypatch.setenv("KUBECONFIG", str(path := write("a", "a")))
+    assert default_namespace() == "of-a"
+    path.write_text(path.read_text().replace("namespace: of-a", ""))
+    assert (default_namespace(), default_namespace(path)) == ("of-pod", "default")
+
+
 def test_a_missing_current_context_reports_how_to_choose_one(write):
     with raises(LoginError, "NoCurrentContext", "/a:", "use-context"):
         login(write("a"))

@@ -18,7 +18,7 @@ from sluice_streams.scoring.metrics import EDGES_MS
 from sluice_streams.scoring.models import ModelUnavailableError, Reply
 from sluice_streams.scoring.recorder import read_predictions
 from sluice_streams.scoring.records import Record, RecordParser
-from sluice_streams.scoring.routes import Routes
+from sluice_streams.scoring.routes import Routes, UserHash, split_records
 from sluice_streams.scoring.scorer import MAX_RECORDS, MIN_RECORDS, Scorer, choose_limit
 from sluice_streams.scoring.shadow import MAX_WAITING_BATCHES
 from sluice_streams.scoring.users import SLOT_MS, UserCounter
@@ -124,6 +124,14 @@ def test_weight_applies_per_record_and_results_keep_the_input_order() -> None:
     assert 340 < served < 460
     assert rig.count("records_total", revision=CANDIDATE, outcome="ok") == served
     assert rig.count("record_seconds_count", revision=CANDIDATE) == 1
+
+
+@pytest.mark.parametrize("has_users", [False, True])
+def test_weight_of_one_percent_gives_the_candidate_one_percent(has_users: bool) -> None:
+    routes = Routes(deployment="loans", stable=STABLE, candidate=CANDIDATE, weight=1)
+    records = [Record(None, str(n), b"", user=str(n) * has_users) for n in range(10_000)]
+    _, served = split_records(records, routes, UserHash(routes.salt))
+    assert 60 < len(served) < 140
 
 
 def test_user_keeps_one_revision_whether_named_by_field_or_header() -> None:

@@ -76,3 +76,12 @@ def test_version_survives_its_text(text):
 def test_other_text_is_not_a_version(text):
     with pytest.raises(TopicError, match="not a version of a topic"):
         TopicVersion.parse(text)
+
+
+@pytest.mark.parametrize(("kept", "code"), [((3, 9), "OffsetsRemoved"), ((2, 8), "UnknownOffsets")])
+def test_a_version_needs_its_first_and_its_last_offset(kept, code):
+    version = TopicVersion(topic_id="id", ranges={0: (2, 9)})
+    version.require_available("orders", "id", {0: (2, 9)})
+    with pytest.raises(TopicError) as caught:
+        version.require_available("orders", "id", {0: kept})
+    assert caught.value.code == code

@@ -23,6 +23,7 @@ def test_a_rule_is_met_at_its_limit():
     outcome = check_rule(Acceptance(metric=Metric.BRIER, maximum=0.2), {"brier": 0.2})
     assert outcome.passed
     assert outcome.rule == "brier <= 0.2"
+    assert check_rule(Acceptance(metric=Metric.RECALL, minimum=0.2), {"recall": 0.2}).passed
 
 
 def test_a_failed_rule_reports_the_value_and_the_limit():
