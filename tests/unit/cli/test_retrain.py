@@ -29,7 +29,7 @@ def deployed(home) -> Deployed:
 
 
 def test_a_run_stays_pending_until_sluice_is_up_and_is_listed_verbatim(deployed, tmp_path) -> None:
-    done = sluice(tmp_path, "retrain", "churn", "-m", "[/new] tariff", "--wait", USER="ann")
+    done = sluice(tmp_path, "retrain", "churn", "-m", "[/new] tariff", "--wait", LOGNAME="ann")
     assert done.returncode == 3
     assert_line(done.stderr, "sluice up")
     find_line(
