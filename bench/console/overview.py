@@ -24,6 +24,8 @@ from uuid import uuid4
 from console_process import read_cpu, run_console
 from sluice.services.cluster.installation import log_in
 from sluice.services.target import Target
+from sluice_kube.client import build_path
+from sluice_kube.error_response import RequestInfo
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of
 from sluice_operator.kube.folder import FolderApiServer
@@ -174,7 +176,7 @@ def measure_cluster(folder: Path, bodies: Sequence[Object]) -> dict[str, Any]:
         servers = [plane.api_server_pid, plane.etcd_pid]
         change = partial(change_statuses, api, stored[:: max(1, len(stored) // CHANGES)])
         times = measure(stored, ["--kubeconfig", str(plane.kubeconfig)], servers, change)
-        path = f"/apis/{MODEL_DEPLOYMENT.api_version}/{MODEL_DEPLOYMENT.plural}"
+        path = build_path(RequestInfo(verb="list", kind=MODEL_DEPLOYMENT))
         downloads = repeat(partial(api.request, "GET", path), repeat=REQUESTS, number=1)
         times["download_seconds"] = median(downloads)
     finally:
