@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from sluice_core.controller.leader_election import LeaderElector
-from sluice_kube.client import ClientOptions, KubernetesClient
-from sluice_kube.error_response import OPERATOR_ROLE
+from sluice_kube.client import ClientOptions, KubernetesClient, build_path
+from sluice_kube.error_response import OPERATOR_ROLE, RequestInfo
 from sluice_kube.errors import (
     ClusterError,
     ForbiddenError,
@@ -19,6 +19,7 @@ from sluice_kube.errors import (
     UnavailableError,
 )
 from sluice_kube.interface import KubernetesApi, Plain
+from sluice_kube.list_reader import ListReader
 from sluice_kube.login import login
 from sluice_kube.resources import CRD, EVENT, FIELD_MANAGER, LEASE, SELDON_EXPERIMENT, Kind
 from sluice_operator.kube.cache import ObjectCache
@@ -291,6 +292,16 @@ def test_sixteen_threads_share_one_client(cluster, strict, namespace, caplog) ->
         list(threads.map(write, range(200)))
     assert len(cluster.list(strict, namespace)) == 200
     assert not [record for record in caplog.records if "pool" in record.getMessage()]
+
+
+def test_the_list_reader_finds_the_objects_in_a_real_response(cluster, strict, namespace) -> None:
+    for name in "abc":
+        cluster.create(strict, thing(namespace, name=name, weight=1))
+    path = build_path(RequestInfo(verb="list", kind=strict, namespace=namespace))
+    reader = ListReader(strict, dict)
+    rest = json.loads(cluster.request("GET", path, read=reader.read).body)["items"]
+    assert (len(reader.objects), len(rest)) == (2, 1)
+    assert [*reader.objects, *rest] == json.loads(cluster.request("GET", path).body)["items"]
 
 
 def test_a_killed_api_server_is_unavailable_until_it_restarts(own_plane) -> None:

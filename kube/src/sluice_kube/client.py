@@ -9,8 +9,9 @@ import copy
 import json
 import logging
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Self
 from urllib.parse import urlencode
@@ -41,6 +42,7 @@ from sluice_kube.interface import (
     require_apply_precondition,
     require_replace_precondition,
 )
+from sluice_kube.list_reader import ListReader
 from sluice_kube.resources import FIELD_MANAGER, POD, Kind, Object, name_of, namespace_of
 from sluice_kube.table import ACCEPT_TABLE, Row, Table, parse_table
 
@@ -53,6 +55,7 @@ TUNNEL_PROTOCOL = "v4.channel.k8s.io"
 UNKNOWN_OUTCOME = "the request may or may not have taken effect"
 NO_OBJECT = "1"
 """A resourceVersion that no object has: etcd starts at revision 1, so the first write is 2."""
+_BLOCK_BYTES = 128 * 1024
 _WHOLE_WATCH_SECONDS = 0.95, 3.0
 """A one-second watch that ends sooner or later has lost its connection, or has fallen behind."""
 ACCESS_REVIEW = Kind(
@@ -69,6 +72,7 @@ SUBJECT_REVIEW = Kind(
     plural="selfsubjectreviews",
     namespaced=False,
 )
+_Read = Callable[[Iterable[bytes]], bytes]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,8 +144,10 @@ class KubernetesClient:
         request = RequestInfo(verb="list", kind=kind, namespace=namespace)
         query = {"labelSelector": selector} if selector else {}
         query |= {"fieldSelector": fields} if fields else {}
-        answer = self._send("GET", request, query=query)
-        items = (self._object(kind, item) for item in answer["items"])
+        convert = partial(self._object, kind)
+        reader = ListReader(kind, convert)
+        answer = self._send("GET", request, query=query, read=reader.read)
+        items = (*reader.objects, *map(convert, answer["items"]))
         return ObjectList(items, version=int(answer["metadata"]["resourceVersion"]))
 
     def update_list(self, kind: Kind, namespace: str, earlier: ObjectList) -> ObjectList | None:
@@ -357,7 +363,7 @@ class KubernetesClient:
         answer = self._send("POST", request, _with_type_meta(SUBJECT_REVIEW, {}))
         return str(answer["status"]["userInfo"]["username"])
 
-    def request(
+    def request(  # noqa: PLR0913 - the options are keyword-only
         self,
         method: str,
         path: str,
@@ -365,17 +371,27 @@ class KubernetesClient:
         query: Mapping[str, str] = {},
         body: Plain | None = None,
         headers: Mapping[str, str] = {},
+        read: _Read | None = None,
     ) -> Response:
         """Send one request to any path and return the response, even for an error status.
 
         Use `headers` for content types other than JSON, or for a service behind the proxy.
+        `read` receives the blocks of the response as they arrive, and returns the body.
 
         Raises:
             LoginError: The credentials have expired and cannot be renewed.
             UnavailableError: No response was received.
         """
         whole = {"Accept": JSON, **headers}
-        return _read_response(self._open(method, _add_query(path, query), body, whole))
+        answer = self._open(method, _add_query(path, query), body, whole, stream=read is not None)
+        if read is None:
+            return _read_response(answer)
+        try:
+            with answer:
+                content = read(iter(partial(answer.read, _BLOCK_BYTES), b""))
+        except HTTPError as error:
+            raise self._describe_failure(error) from error
+        return Response(code=answer.status, headers=answer.headers, body=content)
 
     def _open(
         self,
@@ -401,9 +417,10 @@ class KubernetesClient:
                 preload_content=not stream,
             )
         except HTTPError as error:
-            raise UnavailableError(
-                f"no response from {self.host} ({error})", code="ConnectionFailed"
-            ) from error
+            raise self._describe_failure(error) from error
+
+    def _describe_failure(self, error: HTTPError) -> UnavailableError:
+        return UnavailableError(f"no response from {self.host} ({error})", code="ConnectionFailed")
 
     def _delete(self, kind: Kind, namespace: str, name: str, options: Plain) -> None:
         request = RequestInfo(verb="delete", kind=kind, namespace=namespace, name=name)
@@ -423,13 +440,15 @@ class KubernetesClient:
         manager = {"fieldManager": self._options.field_manager}
         return self._send(method, request, body, {**manager, **query})
 
-    def _send(
+    def _send(  # noqa: PLR0913 - passes on the options of `request`
         self,
         method: str,
         request: RequestInfo,
         body: Plain | None = None,
         query: Mapping[str, str] = {},
         headers: Mapping[str, str] = {},
+        *,
+        read: _Read | None = None,
     ) -> Any:
         """Send one request and return the JSON body of a successful response.
 
@@ -440,7 +459,9 @@ class KubernetesClient:
         # A new object has no path of its own yet.
         path = build_path(replace(request, name="") if method == "POST" else request)
         try:
-            response = self.request(method, path, query=query, body=body, headers=headers)
+            response = self.request(
+                method, path, query=query, body=body, headers=headers, read=read
+            )
         except UnavailableError as error:
             outcome = (
                 "check that the API server is running and reachable from this machine"
