@@ -16,6 +16,8 @@ class Asked:
     id: str
     route: str
     """The sticky route that the client sent; empty if it sent none."""
+    port: int
+    """The client's port, which identifies the connection."""
 
 
 @dataclass(kw_only=True)
@@ -29,15 +31,21 @@ class AnsweringServer:
 
 
 @contextmanager
-def answering(answer: Callable[[Asked], tuple[int, str]]) -> Iterator[AnsweringServer]:
+def answering(
+    answer: Callable[[Asked], tuple[int, str]], *, keeps_connections: bool = False
+) -> Iterator[AnsweringServer]:
     """A server that responds to each request with a status and the name of the responder."""
     lock = threading.Lock()
 
     class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1" if keeps_connections else "HTTP/1.0"
+
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["content-length"]))
             asked = Asked(
-                id=self.headers["x-request-id"], route=self.headers.get("x-sluice-route", "")
+                id=self.headers["x-request-id"],
+                route=self.headers.get("x-sluice-route", ""),
+                port=self.client_address[1],
             )
             with lock:
                 seen.asked.append(asked)

@@ -1,8 +1,10 @@
 """The load generator of the demo, which counts responses on the client side."""
 
+import itertools
 import threading
 from datetime import date
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from sluice.services.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator
@@ -67,6 +69,17 @@ def test_every_response_is_recorded_with_its_route_and_status(ledger):
 def test_a_request_without_a_response_is_a_failure_without_a_route(ledger):
     one = played(crowd(ledger, f"http://127.0.0.1:{PortPool().acquire()}/", requests(3)))
     assert [(answer.status, answer.route) for answer in one.responses] == [(0, "")] * 3
+    assert all("ConnectError" in answer.error for answer in one.responses)
+
+
+def test_no_connection_expires_when_the_process_stalls(ledger, monkeypatch):
+    minutes = itertools.count(step=60)
+    clock = SimpleNamespace(monotonic=lambda: next(minutes))
+    monkeypatch.setattr("httpcore._async.http11.time", clock)
+    monkeypatch.setattr("sluice.services.demo.load_generator.MAX_IN_FLIGHT", 1)
+    with answering(lambda asked: (200, "a"), keeps_connections=True) as server:
+        played(crowd(ledger, server.url, requests(3)))
+    assert [asked.port for asked in server.asked] == [server.asked[0].port] * 3
 
 
 @pytest.mark.slow

@@ -46,6 +46,8 @@ class ResponseSeen:
     """The HTTP status, or 0 if there was no response."""
     route: str
     """The revision named in the response header, or empty if there is none."""
+    error: str = ""
+    """Why there was no response."""
 
     @property
     def ok(self) -> bool:
@@ -108,7 +110,10 @@ class LoadGenerator:
         self._skip_before = datetime(day.year, day.month, day.day, tzinfo=UTC).timestamp()
 
     async def _run(self) -> None:
-        limits = httpx.Limits(max_connections=128, max_keepalive_connections=32)
+        # After a stall, httpcore can close an expired connection that a request has started to use.
+        limits = httpx.Limits(
+            max_connections=128, max_keepalive_connections=32, keepalive_expiry=None
+        )
         async with httpx.AsyncClient(
             timeout=TIMEOUT_SECONDS, limits=limits, trust_env=False
         ) as client:
@@ -143,15 +148,15 @@ class LoadGenerator:
         begin = time.monotonic()
         try:
             response = await client.post(self.url, content=request.body, headers=headers)
-        except httpx.HTTPError:
-            status, route = 0, ""
+        except httpx.HTTPError as failure:
+            status, route, error = 0, "", repr(failure)
         else:
-            status, route = response.status_code, _read_revision(response.headers)
+            status, route, error = response.status_code, _read_revision(response.headers), ""
             if user and response.headers.get(ROUTE_HEADER):
                 self._routes[user] = route
         took = time.monotonic() - begin
         self.responses.append(
-            ResponseSeen(at=time.time(), seconds=took, status=status, route=route)
+            ResponseSeen(at=time.time(), seconds=took, status=status, route=route, error=error)
         )
         if request.label is not None:
             self._unlabelled.append(request)
