@@ -1,10 +1,10 @@
 #!/bin/sh
 # Print the path of the browser for the console's tests. Install Debian's Chromium first if needed.
-# $SLUICE_CHROMIUM selects another browser that is based on Chromium.
+# $CHROME_BIN selects another browser that is based on Chromium.
 set -eu
 
 find_browser() {
-    for name in ${SLUICE_CHROMIUM:+"$SLUICE_CHROMIUM"} chromium chromium-browser google-chrome; do
+    for name in ${CHROME_BIN:+"$CHROME_BIN"} chromium chromium-browser google-chrome; do
         command -v "$name" && return 0
     done
     return 1
@@ -17,7 +17,7 @@ install_browser() {
 
 find_browser && exit 0
 install_browser || { apt-get update -qq >&2 && install_browser; } || {
-    echo "tools/chromium.sh: no browser found: install Chromium, or set SLUICE_CHROMIUM to its path" >&2
+    echo "tools/chromium.sh: no browser found: install Chromium, or set CHROME_BIN to its path" >&2
     exit 1
 }
 find_browser
