@@ -96,7 +96,8 @@ def list_claims(row: dict[str, Any], size: int) -> list[dict[str, Any]]:
     loads = [
         {
             "claim": f"{subject}: {name} takes {row[f'{key}seconds']:.2f} s, at most"
-            f" {LIMIT_SECONDS:g} s; {row[f'{key}cpu_seconds']:.2f} CPU s",
+            f" {LIMIT_SECONDS:g} s; {row[f'{key}cpu_seconds']:.2f} CPU s; the slowest of"
+            f" {REQUESTS} takes {row[f'{key}max_seconds']:.2f} s",
             "holds": row[f"{key}seconds"] <= LIMIT_SECONDS,
         }
         for name, key in (("the first load of a new process", "first_"), ("a later load", ""))

@@ -24,7 +24,8 @@ _SHUTDOWN_SECONDS: Final = 2
 
 def tune_process() -> None:
     """Shorten the first request, and those that parse a long list of objects."""
-    load_templates().get_template("console/overview.html")
+    for name in ("overview", "layout", "pager"):
+        load_templates().get_template(f"console/{name}.html")
     gc.freeze()  # a full collection would scan all imported modules
     gc.set_threshold(50_000)
 
