@@ -10,6 +10,7 @@ from typing import Any, Final
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.number_sketch import NumberSketch
+from sluice_package.objective import Objective
 from sluice_package.profile import Profile
 from sluice_package.schema import Column
 from sluice_package.segments import SegmentColumn
@@ -21,13 +22,14 @@ MAX_VALUES: Final = 200
 _RULES: Final = {"name", "type", "nullable", "minimum", "maximum", "categories", "personal"}
 
 
-def describe_interface(
+def describe_interface(  # noqa: PLR0913 - one argument for each part of the interface
     contract: Contract,
     profile: Profile | None,
     outputs: Mapping[str, str] | None = None,
     segments: Sequence[SegmentColumn] = (),
     *,
     has_views: bool = False,
+    objective: Objective | None = None,
 ) -> dict[str, Any]:
     """Return the interface of a model as JSON values.
 
@@ -37,16 +39,19 @@ def describe_interface(
         outputs: The V2 datatype of each output, once the model is loaded.
         segments: The package's segment columns. Only the name of each column is published.
         has_views: Whether the model looks up features in the online store.
+        objective: What the model is for, if the package is readable.
     """
     sketches = profile.columns if profile else {}
     shares = _compute_shares(sketches.get(contract.target), contract.classes)
     inputs = [_describe_input(one, sketches.get(one.name)) for one in contract.input.columns]
+    purpose = objective and objective.model_dump(mode="json", exclude_defaults=True)
     return {
         "inputs": inputs,
         "classes": {name: shares.get(name) for name in contract.classes},
         "outputs": None if outputs is None else dict(outputs),
         **({"segments": [{"column": one.column} for one in segments]} if segments else {}),
         **({"has_views": True} if has_views else {}),
+        **({"objective": purpose} if purpose else {}),
     }
 
 

@@ -1,12 +1,38 @@
 """What a model is for. Training, rollouts and the monitor choose their measures from it."""
 
+import json
+import math
+from collections.abc import Mapping
+from contextlib import suppress
 from enum import StrEnum
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from sluice_package.layout import OBJECTIVE
+
+if TYPE_CHECKING:  # these import pandas, which readers of a published objective do not need
+    from sluice_package.contract import Contract
+    from sluice_package.package import ModelPackage
+    from sluice_package.profile import Profile
+
 RARE_SHARE: Final = 0.1
 """A binary classifier detects a rare class if that class has less than this share of the rows."""
+CAP_QUANTILE: Final = 0.99
+_CAP_PER_ERROR: Final = {
+    "root_mean_squared_error": -math.log(1 - CAP_QUANTILE) / math.sqrt(2),
+    "mean_absolute_error": -math.log(1 - CAP_QUANTILE),
+}
+"""The error cap as a multiple of each metric. Source: the quantiles of the Laplace distribution."""
+_LOSS_PARAMETERS: Final = ("loss", "criterion", "objective", "loss_function")
+_ABSOLUTE_LOSSES: Final = frozenset(
+    {"absolute_error", "quantile", "huber", "epsilon_insensitive"}  # scikit-learn
+    | {"l1", "regression_l1", "mae", "mean_absolute_error", "mape", "fair"}  # LightGBM
+    | {"reg:absoluteerror", "reg:quantileerror", "reg:pseudohubererror"}  # XGBoost
+)
+_ABSOLUTE_ESTIMATORS: Final = frozenset(
+    {"QuantileRegressor", "HuberRegressor", "TheilSenRegressor", "SVR", "NuSVR", "LinearSVR"}
+)
 
 
 class Goal(StrEnum):
@@ -49,3 +75,83 @@ class Objective(BaseModel):
     """About the 99th percentile of a regression's absolute hold-out errors, if it is known."""
     has_total: bool = False
     """Whether the target is never negative, so that the sum of the predictions is meaningful."""
+
+
+def read_objective(package: "ModelPackage") -> Objective:
+    """Return the stored objective, or infer it if the package has none.
+
+    Raises:
+        DifferentContentError: A file of the package has changed or is invalid.
+    """
+    if OBJECTIVE in package.manifest.files:
+        return package.parse(OBJECTIVE, Objective)
+    return infer_objective(package.contract, package.profile, package.metrics, package.lineage)
+
+
+def infer_objective(
+    contract: "Contract",
+    profile: "Profile",
+    metrics: Mapping[str, Any],
+    lineage: Mapping[str, Any],
+) -> Objective:
+    """Infer the objective from the other documents of a package."""
+    target = profile.columns.get(contract.target)
+    if not contract.classes:
+        estimator = _find_section(lineage, "parameters", "values", "estimator")
+        name = estimator.get("class") or _find_section(lineage, "import").get("class")
+        lowest = getattr(target, "minimum", None)
+        return Objective(
+            goal=Goal.AMOUNT,
+            loss=infer_loss(str(name), _find_section(estimator, "parameters")),
+            error_cap=_estimate_error_cap(_find_section(metrics, "metrics") or metrics),
+            has_total=lowest is not None and lowest >= 0,
+        )
+    counts = getattr(target, "categories", {})
+    rows = {name: counts.get(name, 0) for name in contract.classes}
+    has_threshold = contract.threshold is not None
+    return Objective(
+        goal=Goal.DETECT if has_threshold or find_rare_class(rows) is not None else Goal.CLASSIFY,
+        positive=choose_positive(rows, contract.positive),
+        has_probabilities=has_threshold or bool(profile.answers and profile.answers.confidence),
+    )
+
+
+def find_rare_class(rows: Mapping[str, int]) -> str | None:
+    """Return the smaller of two classes if it is rare, given the row count of each class."""
+    if len(rows) != 2:  # noqa: PLR2004 - binary means two classes
+        return None
+    return next((name for name in rows if rows[name] < RARE_SHARE * sum(rows.values())), None)
+
+
+def choose_positive(rows: Mapping[str, int], declared: str | None = None) -> str | None:
+    """Return the declared, the rare or the second of two classes, in this order of preference.
+
+    A minority that is not rare is ignored, because it can change between two trainings.
+    """
+    if len(rows) != 2:  # noqa: PLR2004 - binary means two classes
+        return None
+    return next(one for one in (declared, find_rare_class(rows), list(rows)[1]) if one is not None)
+
+
+def infer_loss(estimator: str, parameters: Mapping[str, Any]) -> Literal["squared", "absolute"]:
+    """Return the error that best describes what an estimator minimizes, given its class name."""
+    if stated := {str(parameters[key]).lower() for key in _LOSS_PARAMETERS if key in parameters}:
+        return "absolute" if stated & _ABSOLUTE_LOSSES else "squared"
+    return "absolute" if estimator.rpartition(".")[2] in _ABSOLUTE_ESTIMATORS else "squared"
+
+
+def _estimate_error_cap(metrics: Mapping[str, Any]) -> float | None:
+    for name, factor in _CAP_PER_ERROR.items():
+        if isinstance(error := metrics.get(name), int | float) and 0 < error * factor < math.inf:
+            return error * factor
+    return None
+
+
+def _find_section(document: Any, *keys: str) -> Mapping[str, Any]:
+    """Return a nested mapping, or an empty one, as manually sealed documents have any shape."""
+    for key in keys:
+        document = document.get(key) if isinstance(document, Mapping) else None
+    if isinstance(document, str):  # the lineage stores an estimator's parameters as JSON text
+        with suppress(ValueError):
+            document = json.loads(document)
+    return document if isinstance(document, Mapping) else {}

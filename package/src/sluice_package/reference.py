@@ -13,6 +13,7 @@ from sluice_package.contract import Contract
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
 from sluice_package.layout import VARIATION
 from sluice_package.number_sketch import NumberSketch
+from sluice_package.objective import Objective, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType
@@ -45,6 +46,8 @@ class Reference(BaseModel):
     """The input that holds the event time of a row; empty if there is none, or it is personal."""
     variation: Variation = Variation()
     performance: HoldoutPerformance | None = None
+    objective: Objective | None = Field(default=None, exclude_if=lambda value: value is None)
+    """None if an older server stored the reference."""
     segments: dict[str, dict[str, SegmentPerformance]] = Field(
         default_factory=dict, exclude_if=lambda value: not value
     )
@@ -88,6 +91,7 @@ class Reference(BaseModel):
             "time": _read_time_input(package),
             "variation": Variation.model_validate_json(variation),
             "performance": read_holdout_performance(package),
+            "objective": read_objective(package),
             "segments": {one.column: one.holdout for one in read_segments(package)},
             "views": {name: view.digest for view in views for name in view.features},
         }

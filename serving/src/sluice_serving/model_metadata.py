@@ -24,5 +24,6 @@ def publish_interface(
         datatypes,
         service.tagger.declared,
         has_views=bool(service.lookup),
+        objective=service.objective,
     )
     INTERFACES.publish(service.settings, interface)

@@ -10,6 +10,7 @@ from unicodedata import category
 from mlserver.types import InferenceRequest, InferenceResponse
 from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
+from sluice_package.objective import Objective, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.predictor import BasePredictor
@@ -76,6 +77,7 @@ class ModelService:
     settings: RuntimeSettings
     digest: str
     """The digest of the verified package."""
+    objective: Objective
     contract: Contract
     """The contract for clients, whose inputs exclude the features that are looked up."""
     parser: RequestParser
@@ -120,6 +122,9 @@ class ModelService:
         return cls(
             settings=settings,
             digest=package.digest,
+            objective=read_objective(package).model_copy(
+                update={"has_probabilities": predictor.has_confidence}
+            ),
             contract=package.request_contract,
             parser=parser,
             predictor=predictor,

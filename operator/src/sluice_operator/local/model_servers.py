@@ -15,8 +15,12 @@ from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.local.process import Process
 from sluice_core.types import Revision
 from sluice_package.contract import Contract
+from sluice_package.errors import PackageError
 from sluice_package.interface import describe_interface
 from sluice_package.layout import CONTRACT, PROFILE, SEGMENTS, VIEWS
+from sluice_package.manifest import read_manifest
+from sluice_package.objective import Objective, read_objective
+from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
 from sluice_package.segments import SegmentColumn, Segments
 from sluice_package.views import PackagedViews, build_request_contract
@@ -169,7 +173,11 @@ class ModelServer:
         profile = _load_profile(model)
         self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
         interface = describe_interface(
-            contract, profile, segments=_load_segments(model), has_views=self._has_views
+            contract,
+            profile,
+            segments=_load_segments(model),
+            has_views=self._has_views,
+            objective=_load_objective(model),
         )
         self._declared = ModelInterface.model_validate(interface)
 
@@ -244,6 +252,14 @@ def _load_profile(model: Path) -> Profile | None:
     try:
         return Profile.model_validate_json((model / PROFILE).read_bytes())
     except (OSError, ValidationError):
+        return None
+
+
+def _load_objective(model: Path) -> Objective | None:
+    """Load the objective without hashing the model's files, which its server verifies."""
+    try:
+        return read_objective(ModelPackage(folder=model, manifest=read_manifest(model)))
+    except (OSError, ValueError, PackageError):
         return None
 
 
