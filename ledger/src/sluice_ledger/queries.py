@@ -19,6 +19,8 @@ from typing_extensions import override
 from sluice_ledger import sums
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import qualify
+from sluice_ledger.pair_log import PairLogPage
+from sluice_ledger.pair_pages import read_page
 from sluice_ledger.prediction_log import RequestPart, RequestParts
 from sluice_ledger.records import (
     ArmOutcomes,
@@ -237,6 +239,22 @@ class PairedPredictionsQuery(OfPairs[PairedPredictions], name="agreement"):
 
 
 @dataclass(frozen=True, kw_only=True)
+class PairLogQuery(OfPairs[PairLogPage], name="pair-log"):
+    """Read a page of the new pairs, labels and corrections after the cursor, in arrival order."""
+
+    needs_current_tick: ClassVar[bool] = True
+
+    since: Cursor
+    """Pairs that got their second prediction up to this sequence number are ignored."""
+    columns: Columns = ()
+    """The columns for which to return the candidate's segments."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> PairLogPage:
+        return read_page(snapshot, self._build_values())
+
+
+@dataclass(frozen=True, kw_only=True)
 class ArmOutcomesQuery(OfRevision[ArmOutcomes], name="arm"):
     """Count one revision's predictions that were labelled after the cursor."""
 
@@ -312,6 +330,27 @@ class CohortOutcomesQuery(OfCohort[CohortOutcomes], name="cohort"):
             matured=found.matured,
             labelled=found.labelled,
             wrong=found.wrong,
+            cursor=self._find_cursor(snapshot),
+            users=found.users,
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class CohortClassQuery(OfCohort[CohortOutcomes], name="cohort-class"):
+    """Count the mature predictions, and the labelled and wrong ones of one true class."""
+
+    label: str
+    """The true class, in any spelling that is valid for a label."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> CohortOutcomes:
+        values = self._build_values(snapshot)
+        found = sums.sum_cohort(snapshot, values)
+        labelled, wrong = sums.sum_cohort_class(snapshot, values)
+        return CohortOutcomes(
+            matured=found.matured,
+            labelled=labelled,
+            wrong=wrong,
             cursor=self._find_cursor(snapshot),
             users=found.users,
         )

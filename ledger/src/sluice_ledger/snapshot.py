@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 from sluice_ledger.records import Score, ScoreBins
@@ -36,6 +37,7 @@ class Snapshot(ABC):
     last: int
     """Sequence number of the latest record."""
     tick: int
+    read_retention: Callable[[], timedelta | None]
 
     @abstractmethod
     def select(self, statement: str, values: Values) -> Rows:

@@ -4,11 +4,13 @@ A `limit` is the value that errors are clipped to. Without one, errors are not r
 """
 # ruff: noqa: S608 - all statements are built from constants
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from sluice_ledger.records import ErrorSums, PairedErrorSums
+from sluice_ledger.label_parser import LabelParser, labels_agree, parser_for
+from sluice_ledger.records import ErrorSums, PairedErrorSums, Target
 from sluice_ledger.segments import CohortCounts, PairedCounts, build_segment_key
 from sluice_ledger.snapshot import OF_REVISION, OWNED, Rows, Snapshot, StoredErrors, Values
 
@@ -59,6 +61,19 @@ _USERS = f"{_MATURED} AND seen <> 0"
 _HAS_CLASSES = f"""
 SELECT CAST(classes AS text) NOT IN ('{{}}', '[]') FROM target WHERE {OF_REVISION}
 """
+_TARGET = f"SELECT classes, are_texts FROM target WHERE {OF_REVISION}"
+_CLASSES = f"""
+SELECT label, {_sum("answers", "wrong")} FROM labelled_class WHERE {_ON_TIME} GROUP BY label
+"""
+
+
+def find_parser(snapshot: Snapshot, values: Values, revision: str) -> LabelParser | None:
+    """Return a revision's label parser, or None if it has not declared a target."""
+    who = {"deployment": values["deployment"], "revision": revision}
+    for stored, are_texts in snapshot.select(_TARGET, who):
+        classes = json.loads(stored) if isinstance(stored, str) else stored  # SQLite has no arrays
+        return parser_for(Target(**who, classes=tuple(classes), are_texts=bool(are_texts)))
+    return None
 
 
 def find_classifiers(snapshot: Snapshot, values: Values, *revisions: str) -> tuple[str, ...]:
@@ -85,6 +100,16 @@ def sum_cohort(snapshot: Snapshot, values: Values, limit: float | None = None) -
     errors = _sum_errors(snapshot, stored, values, limit) or [_ZEROS]
     users = 0 if values["users_since"] is None else snapshot.select(_USERS, values)[0][0]
     return replace(_to_cohort_counts(counts, errors[0]), users=int(users))
+
+
+def sum_cohort_class(snapshot: Snapshot, values: Values) -> tuple[int, int]:
+    """Return how many mature predictions have the true class `label`, and how many were wrong."""
+    label, parser = values["label"], find_parser(snapshot, values, values["revision"])
+    parsers = [parser] if parser and parser.find_class(label) is not None else []
+    rows = [
+        one for one in snapshot.select(_CLASSES, values) if labels_agree(one[0], label, parsers)
+    ]
+    return sum(int(one[1]) for one in rows), sum(int(one[2]) for one in rows)
 
 
 def sum_pair_segments(

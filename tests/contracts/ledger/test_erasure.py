@@ -170,7 +170,7 @@ def test_unkeyed_digests_are_erased_by_name_and_by_the_list_of_another_key():
         ledger.append_predictions(map(answered, (ANN, BOB, "other")))
         with psycopg.connect(url.replace("+psycopg", "")) as raw:
             for one in (ANN, BOB, "other"):
-                link = "INSERT INTO subject SELECT current_day, %s, %s FROM arrival"
+                link = "INSERT INTO subject SELECT write_day, %s, %s FROM arrival"
                 raw.execute(link, [sha256_digest(digest_user(one)), one])
 
         ledger.erase_subjects([ANN])

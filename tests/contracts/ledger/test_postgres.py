@@ -52,7 +52,7 @@ def calendar() -> Days:
 @pytest.fixture
 def ledger(database: str, calendar: Days) -> Iterator[PostgresLedger]:
     """A ledger whose template predates the calendar, so that it has no partitions yet."""
-    raw(database, "UPDATE arrival SET current_day = '2000-01-01'")
+    raw(database, "UPDATE arrival SET write_day = '2000-01-01'")
     with PostgresLedger(database, today=calendar) as opened:
         yield opened
 

@@ -18,6 +18,8 @@ _DEFAULTS = {
     "score": Score.NUMBER,
     "edges": (0.5, 1.5),
     "maturity_seconds": 20.0,
+    "since": 0,
+    "label": "1",
     "users_since": 0,
 }
 

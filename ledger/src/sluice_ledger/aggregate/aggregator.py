@@ -41,7 +41,7 @@ class Aggregator:
     ) -> None:
         """Take all `batches` of the commit to find the predictions that need no join."""
         self._unjoined = _find_unjoined(existing, batches)
-        self._tally = Tally(existing, position.last)
+        self._tally = Tally(existing, position.last, position.log_start)
         self.rows = self._tally.rows
         self._existing = existing
         self._position = position
@@ -138,7 +138,7 @@ class Aggregator:
         seen = self._accept(one)
         day, tick = self._position.day, self._position.tick
         arrived = (one.deployment, one.prediction, one.mirrored, day, tick)
-        new = Answer(*arrived, one.confidence, one.at, seen, one.segments)
+        new = Answer(*arrived, one.confidence, one.at, seen, self._tally.last, one.segments)
         self._tally.count_prediction(key, one.revision, new)
         return "new"
 

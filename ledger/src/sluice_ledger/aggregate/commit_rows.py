@@ -20,6 +20,8 @@ class LedgerPosition(NamedTuple):
     day: date
     tick: int
     """The tick assigned to records that arrive now. See `sluice_ledger.ticks`."""
+    log_start: int = 0
+    """The pair log and the counts by true class cover what was predicted after this number."""
 
 
 class RowKey(NamedTuple):
@@ -41,6 +43,7 @@ class Answer(NamedTuple):
     at: float = 0.0
     seen: int = 0
     """Tick of the previous prediction of the same user and deployment; see `ticks.NEW_USER`."""
+    sequence: int = 0
     segments: Mapping[str, str] | None = None
 
 
@@ -138,6 +141,10 @@ class Outcome(NamedTuple):
 
 PairOfErrors = tuple[float, float]
 """Absolute errors of the first and the second revision on one row."""
+
+
+PairEntry = tuple[int, Answer, Answer, str | None, str | None]
+"""A change's sequence number, the predictions by revision name, and the label before and after."""
 
 
 class AccuracyChange(NamedTuple):
@@ -292,6 +299,9 @@ class CommitRows:
     """KPI sums by row, revision and event name."""
     agreed: Counter[tuple[RevisionPair, bool]] = field(default_factory=Counter)
     """Pairs, by whether both predictions are equal."""
+    pair_log: dict[RevisionPair, list[PairEntry]] = field(default_factory=dict)
+    classes: Counter[tuple[CohortKey, str, bool]] = field(default_factory=Counter)
+    """Labelled served predictions, by cohort, label and whether they were wrong."""
 
     def list_label_rows(self) -> list[tuple[object, ...]]:
         """Return the rows of the table `label`, without the labels that proved invalid."""

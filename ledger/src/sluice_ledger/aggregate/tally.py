@@ -44,6 +44,8 @@ class Tally:
     existing: ExistingRows
     last: int
     """Sequence number of the record that is being counted."""
+    log_start: int
+    """See `LedgerPosition.log_start`."""
     rows: CommitRows = field(default_factory=CommitRows)
 
     def count_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
@@ -55,7 +57,7 @@ class Tally:
         answers = self.existing.answers.setdefault(key, {})
         for other, old in answers.items():
             if old.deployment == new.deployment:
-                self._count_pair({other: old, revision: new}, key in self.existing.labels)
+                self._count_pair({other: old, revision: new}, self.existing.labels.get(key))
         if key in self.existing.labels or key in self.existing.events_about:
             self.join_prediction(key, revision, new)
         answers[revision] = new
@@ -95,6 +97,7 @@ class Tally:
             pair, day = identify_pair(two)
             self.rows.waiting[pair, day] -= 1
             segment_sums.add_waiting(self.rows.segments, two, day, -1)
+            self._log_pair(pair, two, None, label)
             self._count_labelled_pair(two, label)
 
     def count_correction(self, key: RowKey, label: str) -> None:
@@ -104,6 +107,9 @@ class Tally:
         for revision, answer in answers.items():
             self._correct_error(revision, answer, before, label)
             was, is_wrong = (self._is_wrong(revision, answer, one) for one in (before, label))
+            if not answer.mirrored and self._is_counted_by_class(revision, answer):
+                self.rows.classes[identify_cohort(revision, answer), before, was] -= 1
+                self.rows.classes[identify_cohort(revision, answer), label, is_wrong] += 1
             if was == is_wrong:
                 continue
             self.rows.arm_changes.append(
@@ -115,8 +121,12 @@ class Tally:
                 self.rows.labelled[cohort, is_wrong] += 1
                 for total in find_cohort_sums(self.rows.segments, revision, answer):
                     total.wrong += is_wrong - was
-        for two in find_pairs(answers):
+        self._correct_pairs(key, before, label)
+
+    def _correct_pairs(self, key: RowKey, before: str, label: str) -> None:
+        for two in find_pairs(self.existing.answers.get(key, {})):
             pair, _ = identify_pair(two)
+            self._log_pair(pair, two, before, label)
             old, new = (self._outcome(pair, two, one) for one in (before, label))
             gone, errors = (self._pair_errors(pair, two, one) for one in (before, label))
             if (old, gone) != (new, errors):
@@ -151,7 +161,10 @@ class Tally:
         self.rows.arms[answer.deployment, revision, is_wrong] += 1
         if not answer.mirrored:
             self.rows.completions.append(Completion(self.last, key, revision, answer, label))
-            self.rows.labelled[identify_cohort(revision, answer), is_wrong] += 1
+            cohort = identify_cohort(revision, answer)
+            self.rows.labelled[cohort, is_wrong] += 1
+            if self._is_counted_by_class(revision, answer):
+                self.rows.classes[cohort, label, is_wrong] += 1
             for total in find_cohort_sums(self.rows.segments, revision, answer):
                 total.labelled += 1
                 total.wrong += is_wrong
@@ -166,13 +179,26 @@ class Tally:
         self.rows.pair_errors.setdefault(pair, []).extend(errors)
         segment_sums.add_pair(self.rows.segments, two, outcome, errors)
 
-    def _count_pair(self, two: dict[str, Answer], is_labelled: bool) -> None:
+    def _count_pair(self, two: dict[str, Answer], label: str | None) -> None:
         pair, day = identify_pair(two)
         first, second = two.values()
         self.rows.agreed[pair, first.prediction == second.prediction] += 1
-        if not is_labelled:
+        self._log_pair(pair, two, None, label)
+        if label is None:
             self.rows.waiting[pair, day] += 1
             segment_sums.add_waiting(self.rows.segments, two, day, 1)
+
+    def _log_pair(
+        self, pair: RevisionPair, two: dict[str, Answer], before: str | None, label: str | None
+    ) -> None:
+        first, second = two[pair.first], two[pair.second]
+        if first.sequence > self.log_start or second.sequence > self.log_start:
+            entry = self.last, first, second, before, label
+            self.rows.pair_log.setdefault(pair, []).append(entry)
+
+    def _is_counted_by_class(self, revision: str, answer: Answer) -> bool:
+        parser = self.find_parser(revision, answer)
+        return answer.sequence > self.log_start and (parser is None or bool(parser.classes))
 
     def _join_event(
         self, revision: str, answer: Answer, event: KpiEventValue, *, is_new: bool = False

@@ -20,6 +20,7 @@ from sluice_ledger.aggregate.commit_rows import (
     RowKey,
     SegmentRows,
 )
+from sluice_ledger.aggregate.pair_chunks import pack_chunks
 from sluice_ledger.snapshot import Rows, Values
 
 _WAITING = """
@@ -89,6 +90,7 @@ class CountWriter(ABC):
         self._write_segments(commit.segments, now)
         self.write_waiting(commit)
         self._write_corrections(commit)
+        self.insert("pair_log", list(pack_chunks(commit, now.tick)))
 
     def write_monitoring(self, commit: CommitRows, now: LedgerPosition) -> None:
         """Label the rows in the review queue, and note which revisions have new labels."""
@@ -155,6 +157,10 @@ class CountWriter(ABC):
             for number, key in _number_cohorts(counts, now.last)
         ]
         self.insert("labelled", labelled)
+        classes = _count_wrong(
+            ((*cohort, label), wrong, n) for (cohort, label, wrong), n in commit.classes.items()
+        )
+        self.insert("labelled_class", [(now.tick, *key, *both) for key, both in classes.items()])
         worth = [
             (now.last, number, answer.tick, now.tick, answer.deployment, *which, *sums, answer.seen)
             for number, ((_, *which), (answer, *sums)) in enumerate(commit.kpi_increases.items())

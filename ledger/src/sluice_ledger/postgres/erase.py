@@ -94,7 +94,7 @@ class PostgresSubjects(SubjectIndex):
     @override
     def _delete_predictions(self, rows: Collection[RowKey]) -> Answers:
         answers: Answers = {}
-        for one in self.delete("prediction", rows, "revision", *_ANSWER, "segments"):
+        for one in self.delete("prediction", rows, "revision", *_ANSWER, "sequence", "segments"):
             answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = parse_answer(one[3:])
         return answers
 

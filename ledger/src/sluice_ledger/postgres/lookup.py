@@ -25,7 +25,7 @@ _ANSWERS = """
 SELECT request_id, row_index, revision, deployment, prediction, mirrored, prediction.day,
        CASE WHEN prediction.tick > 0 THEN prediction.tick
             ELSE floor(LEAST(GREATEST(at / :seconds, 0), begun))::bigint END,
-       confidence, at, seen, segments
+       confidence, at, seen, sequence, segments
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN prediction USING (request_id, row_index) CROSS JOIN arrival
 WHERE day = ANY(CAST(:days AS date[]))
@@ -68,7 +68,7 @@ INSERT INTO target VALUES (:deployment, :revision, :classes, :are_texts)
 ON CONFLICT (deployment, revision) DO UPDATE
 SET classes = excluded.classes, are_texts = excluded.are_texts
 """
-LOCK_WRITER = "SELECT last, current_day, tick FROM arrival FOR UPDATE"
+LOCK_WRITER = "SELECT last, write_day, tick, log_start FROM arrival FOR UPDATE"
 
 
 def lock_writer(connection: Connection) -> LedgerPosition:

@@ -9,7 +9,7 @@ DAYS_AHEAD = 3
 PARTITIONED = (
     *("prediction", "label", "event", "subject", "paired", "arm", "kpi"),
     *("cohort", "labelled", "worth", "said", "agreed", "labelled_answer"),
-    *("segment_cohort", "segment_paired", "row_subject"),
+    *("segment_cohort", "segment_paired", "row_subject", "pair_log", "labelled_class"),
 )
 BY_ROW = (
     "waiting",

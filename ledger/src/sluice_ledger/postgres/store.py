@@ -60,6 +60,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         today: Callable[[], date] = utc_today,
         clock: Callable[[], float] = time.time,
         secrets: Sequence[str] = (),
+        retention_days: int | None = None,
     ) -> None:
         """Connect to the database and migrate it to the current schema version.
 
@@ -68,12 +69,14 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             today: Returns the day to store new records under.
             clock: Returns seconds since the epoch, used to assign records to ticks.
             secrets: The secrets for the digests of subjects. See `sluice_ledger.subject_keys`.
+            retention_days: The days that the caller passes to `maintain_partitions`, if known.
 
         Raises:
             StoreError: The database is unreachable, has a newer schema, or has fsync disabled.
             LedgerError: The URL is not a valid PostgreSQL URL.
         """
         self._today = today
+        self._retention = timedelta(days=retention_days) if retention_days else None
         self._secrets = secrets
         self._clock = clock
         self._engine = build_engine(url)
@@ -110,6 +113,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
                 connection.execute(text(lookup.DECLARE), [_target_values(one) for one in fit])
         if refusals:
             raise RefusedError(self._name, refusals)
+
+    def read_retention(self) -> timedelta | None:
+        """See `Ledger.read_retention`."""
+        return self._retention
 
     def maintain_partitions(self, days: int) -> tuple[date, ...]:
         """Create upcoming partitions, drop those older than `days`, and return the dropped days.
@@ -155,9 +162,9 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             today = max(found.day, self._today())
             if today > found.day:
                 make_days(connection, today)
-                connection.execute(text("UPDATE arrival SET current_day = :day"), {"day": today})
+                connection.execute(text("UPDATE arrival SET write_day = :day"), {"day": today})
             tick = max(found.tick, to_tick(self._clock()))
-            yield connection, LedgerPosition(found.last, today, tick)
+            yield connection, found._replace(day=today, tick=tick)
 
     @override
     @contextlib.contextmanager
@@ -191,7 +198,9 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def _snapshot(self) -> Generator[PostgresSnapshot]:
         with self._transaction("read", "REPEATABLE READ") as connection:
             last, tick = connection.execute(text("SELECT last, tick FROM arrival")).one()
-            yield PostgresSnapshot(connection=connection, last=last, tick=tick)
+            yield PostgresSnapshot(
+                connection=connection, last=last, tick=tick, read_retention=self.read_retention
+            )
 
     @override
     @contextlib.contextmanager

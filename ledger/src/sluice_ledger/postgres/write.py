@@ -23,7 +23,7 @@ _PREDICTION_TYPES = (
     *("date", "int8", "text", "int4", "text", "text", "text"),
     *("float8", "bool", "float8", "int8", "int8", "text"),
 )
-_PRESENT = "UPDATE arrival SET last = :last, current_day = :day, tick = :tick"
+_PRESENT = "UPDATE arrival SET last = :last, write_day = :day, tick = :tick"
 _VISITS = """
 INSERT INTO visit
 SELECT :day, decode(subject, 'hex'), deployment, :tick FROM ROWS FROM (

@@ -76,7 +76,15 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
     check_url(url)
     metrics = Metrics()
     secrets = settings.subject_keys.get_secret_value().replace(",", " ").split()
-    connection = LedgerConnection(partial(PostgresLedger, url, clock=clock, secrets=secrets))
+    connection = LedgerConnection(
+        partial(
+            PostgresLedger,
+            url,
+            clock=clock,
+            secrets=secrets,
+            retention_days=settings.retention_days,
+        )
+    )
     checkpointer = Checkpointer(
         connection.ledger,
         partial(read_secrets, settings.audit_key_file),

@@ -62,7 +62,7 @@ _BEFORE_CORRECTION = """COALESCE((
       AND later.sequence > {0}.sequence
     ORDER BY later.sequence LIMIT 1
 ), label)"""
-_UNUSED = ", NULL" * 5
+_UNUSED = ", NULL" * 7
 _HISTORY = f"""
 SELECT request_id, row, sequence, {TICK.format("prediction")}, 'prediction', {ANSWER_COLUMNS}
 FROM (SELECT request_id, row FROM label UNION SELECT request_id, row FROM event)
@@ -99,7 +99,7 @@ def _replay(
         if kind == "prediction" and not (existing.labels or existing.events_about):
             answers[text] = parse_answer(rest)
             continue
-        tally = Tally(existing, sequence)
+        tally = Tally(existing, sequence, log_start=sequence)
         if kind == "prediction":
             tally.join_prediction(key, text, parse_answer(rest))
             answers[text] = parse_answer(rest)

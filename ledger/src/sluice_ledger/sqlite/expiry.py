@@ -2,14 +2,18 @@
 
 import sqlite3
 from collections import Counter
+from datetime import timedelta
+from pathlib import Path
 from typing import Final
 
 from sluice_ledger.ticks import to_tick
 
+RETENTION_FILE: Final = "retention-days"
+"""The file next to the ledger in which local mode stores the retention period."""
 AT_ONCE: Final = 10_000
 """The most records of each table per transaction, because a transaction blocks other writers."""
 _FIRST_KEPT: Final = """
-SELECT COALESCE((SELECT MIN(first) FROM moment WHERE tick >= ?), last + 1) FROM position
+SELECT COALESCE((SELECT MIN(earliest) FROM moment WHERE tick >= ?), last + 1) FROM position
 """
 _OLD: Final = "sequence < :first"
 _RECORDS: Final = {
@@ -25,6 +29,7 @@ _DETAILS: Final = (
     "DELETE FROM block_tag WHERE sequence < :first",
     "DELETE FROM completion WHERE answer < :first",
     "DELETE FROM correction WHERE sequence < :first",
+    "DELETE FROM pair_log WHERE sequence < :first",
     "DELETE FROM visit WHERE tick < :tick",
 )
 _IS_GONE: Final = " AND ".join(
@@ -33,6 +38,15 @@ _IS_GONE: Final = " AND ".join(
 )
 """The link to a subject is needed as long as the request has any record to erase."""
 _LINKS: Final = ("subject", "row_subject", "conflict")
+
+
+def read_retention(ledger: Path) -> timedelta | None:
+    """Return the retention period of a ledger file, or None if no valid one is set."""
+    try:
+        days = int(ledger.with_name(RETENTION_FILE).read_text(encoding="utf-8"))
+        return timedelta(days=days) if days > 0 else None
+    except (OSError, ValueError, OverflowError):
+        return None
 
 
 def count_expired(connection: sqlite3.Connection, before: float) -> Counter[str]:

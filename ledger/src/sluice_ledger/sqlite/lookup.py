@@ -4,7 +4,6 @@
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
-from functools import lru_cache
 from typing import Any
 
 from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventValue, RowKey
@@ -17,11 +16,12 @@ from sluice_ledger.tags import parse_tags
 DAY = date.min
 """SQLite keeps records forever, so all of them belong to one day."""
 CREATE_WANTED = "CREATE TEMP TABLE wanted (request TEXT, start INTEGER, stop INTEGER)"
-TICK = "(SELECT tick FROM moment WHERE first <= {0}.sequence ORDER BY first DESC LIMIT 1)"
+TICK = "(SELECT tick FROM moment WHERE earliest <= {0}.sequence ORDER BY earliest DESC LIMIT 1)"
 """The SQL for the arrival tick of a table's row."""
 _WANTED = "wanted CROSS JOIN {0} ON request_id = request AND {1} >= start AND {1} < stop"
 ANSWER_COLUMNS = f"""
-revision, deployment, prediction, mirrored, {TICK.format("prediction")}, COALESCE(seen, 0), segments
+revision, deployment, prediction, mirrored, {TICK.format("prediction")}, COALESCE(seen, 0),
+segments, confidence, prediction.sequence
 """
 _ANSWERS = f"""
 SELECT request_id, row, {ANSWER_COLUMNS}
@@ -55,14 +55,11 @@ def load_for_batches(
 
 def parse_answer(columns: Sequence[Any]) -> Answer:
     """Return the prediction that `ANSWER_COLUMNS` selects after the revision."""
-    deployment, prediction, mirrored, tick, seen, segments = columns
+    deployment, prediction, mirrored, tick, seen, segments, confidence, sequence = columns
+    tags = parse_tags(segments)
     return Answer(
-        deployment, prediction, mirrored, DAY, tick, None, 0.0, seen, parse_tags(segments)
+        deployment, prediction, mirrored, DAY, tick, confidence, 0.0, seen, sequence, tags
     )
-
-
-_share_answer = lru_cache(maxsize=1024)(parse_answer)
-"""The rows of a classifier have few distinct values, because they omit the confidence."""
 
 
 def load_rows(
@@ -74,7 +71,7 @@ def load_rows(
     unpack_blocks(connection)
     found = ExistingRows(parsers=parsers)
     for one in connection.execute(_ANSWERS).fetchall():
-        found.answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = _share_answer(one[3:])
+        found.answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = parse_answer(one[3:])
     found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
     found.queued = set(map(RowKey._make, connection.execute(_REVIEWS)))
     _add_events(found, connection.execute(_EVENTS_ABOUT))

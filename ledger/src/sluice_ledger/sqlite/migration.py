@@ -24,6 +24,8 @@ Version 8 had no served features. Their tables start empty.
 Version 9 had no audit log. It starts empty.
 
 Version 10 did not link subjects to requests. Its unkeyed digests of users stay in `visit`.
+
+Version 11 had no pair log or counts by true class. They start with the next prediction.
 """
 
 import sqlite3
@@ -41,6 +43,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_9,
     TO_VERSION_10,
     TO_VERSION_11,
+    TO_VERSION_12,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -56,6 +59,7 @@ _TO = {
     9: TO_VERSION_9,
     10: TO_VERSION_10,
     11: TO_VERSION_11,
+    12: TO_VERSION_12,
 }
 
 

@@ -31,7 +31,7 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
-from sluice_ledger.sqlite.expiry import count_expired, delete_expired
+from sluice_ledger.sqlite.expiry import count_expired, delete_expired, read_retention
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
@@ -49,7 +49,7 @@ _EXPIRY_PAUSE_SECONDS = 0.1
 _PRIMARY_CODE = 0xFF
 """Mask for the primary code of an extended result code. Source: sqlite.org/rescode.html"""
 _EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
-_POSITION = "SELECT last, tick FROM position"
+_POSITION = "SELECT last, tick, log_start FROM position"
 _TARGETS = (
     "SELECT sequence, deployment, revision, classes, are_texts FROM target WHERE sequence > ?"
 )
@@ -152,6 +152,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if refusals:
             raise RefusedError(self._name, refusals)
 
+    def read_retention(self) -> timedelta | None:
+        """See `Ledger.read_retention`."""
+        return read_retention(self._path)
+
     def expire(self, retention: timedelta, *, dry_run: bool = False) -> dict[str, int]:
         """Delete the records that arrived more than `retention` ago, and count them by kind.
 
@@ -225,9 +229,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         """Yield the connection and the ledger's position, holding the writer lock until commit."""
         with self._transaction("write", "IMMEDIATE") as connection:
             self._load_targets(connection)
-            last, tick = connection.execute(_POSITION).fetchone()
+            last, tick, log_start = connection.execute(_POSITION).fetchone()
             # A clock that moves backwards must not reopen a tick.
-            yield connection, LedgerPosition(last, lookup.DAY, max(tick, to_tick(self._clock())))
+            tick = max(tick, to_tick(self._clock()))
+            yield connection, LedgerPosition(last, lookup.DAY, tick, log_start)
 
     @override
     @contextlib.contextmanager
@@ -261,8 +266,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     @contextlib.contextmanager
     def _snapshot(self) -> Generator[SqliteSnapshot]:
         with self._transaction("read", "DEFERRED") as connection:
-            last, tick = connection.execute(_POSITION).fetchone()
-            yield SqliteSnapshot(connection=connection, last=last, tick=tick)
+            last, tick, _ = connection.execute(_POSITION).fetchone()
+            yield SqliteSnapshot(
+                connection=connection, last=last, tick=tick, read_retention=self.read_retention
+            )
 
     @override
     def _store_tick(self, tick: int) -> None:
