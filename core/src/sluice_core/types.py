@@ -11,6 +11,7 @@ from typing import Annotated, NamedTuple
 from pydantic import Field
 
 from sluice_core.clearance import Clearance
+from sluice_core.tally import ModelObjective, Tally, TallyQuery
 
 REGISTRY_PREFIX = "models:/"
 """The URI prefix of a version in the model registry."""
@@ -173,6 +174,8 @@ class ModelComparison:
     """The candidate's `slices` and `protected` columns."""
     has_views: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the candidate looks up features in the online store."""
+    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = None
+    """The objective by which the candidate is judged: stable's, unless a change is accepted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -266,6 +269,14 @@ class GateQuery:
     """Columns by whose segments the labels are counted."""
     tagged: tuple[str, ...] = field(default=(), repr=False)
     """The columns of all gates, which the model servers must record."""
+    tally: TallyQuery | None = field(default=None, repr=False)
+    """Set if the gate is judged on the sums of the ledger's pair log."""
+    since: int | None = field(default=None, repr=False)
+    """`Tally.since` of the attempt, so that an added or edited gate counts the earlier pairs."""
+    only_class: str | None = field(default=None, repr=False)
+    """Accuracy on split traffic: count only the labels of this class."""
+    positive: str | None = field(default=None, repr=False)
+    """The class of interest, if the models have two classes."""
 
     def no_data(self, error: str, *, away: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""
@@ -397,6 +408,8 @@ class Window:
     """
     segments: Annotated[tuple[ColumnCounts, ...], Field(exclude_if=operator.not_)] = ()
     """The same labels by segment, for each column of `GateQuery.by`."""
+    tally: Annotated[Tally | None, Field(exclude_if=operator.not_)] = None
+    """The result of a query with `GateQuery.tally`."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
@@ -442,6 +455,8 @@ class ActionVerb(StrEnum):
     """Retry a revision that was rolled back, or a first model that failed."""
     UNDO = "Undo"
     """Return to the previous stable revision."""
+    ACCEPT = "Accept"
+    """Accept the trade-offs that the gates report for this candidate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from types import MappingProxyType
 
-from sluice_core.api.gate import MAX_GATES
+from sluice_core.api.gate import MAX_GATES, OnHarm
 from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.v1alpha1 import (
     AnalysisStep,
@@ -146,4 +146,5 @@ def _build_analysis(names: tuple[str, ...], gates: tuple[Gate, ...], least: time
 
 def sum_guardrail_alpha(gates: tuple[Gate, ...]) -> float:
     """Return an upper bound on the probability that guardrails roll back a healthy candidate."""
-    return sum(gate.alpha for gate in gates if gate.role is GateRole.GUARDRAIL)
+    guardrails = (gate for gate in gates if gate.role is GateRole.GUARDRAIL)
+    return sum(gate.alpha for gate in guardrails if gate.on_harm is not OnHarm.PAUSE)

@@ -36,6 +36,7 @@ MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS = 8, 10
 """Columns by which one gate, and all gates together, are judged. The evidence of a column takes
 11,000 characters at most, which must fit into the rest of the checkpoint."""
 
+ClassName = Annotated[str, Field(min_length=1, max_length=512)]
 ColumnName = Annotated[str, Field(min_length=1, max_length=128)]
 
 
@@ -45,6 +46,14 @@ class OnNoData(StrEnum):
     HOLD = "Hold"
     PAUSE = "Pause"
     ROLLBACK = "Rollback"
+
+
+class OnHarm(StrEnum):
+    """The action to take when an enforced gate proves harm."""
+
+    ROLLBACK = "Rollback"
+    PAUSE = "Pause"
+    """Pause as a trade-off, which `sluice rollout accept` accepts."""
 
 
 class AnswerPart(StrEnum):
@@ -65,8 +74,23 @@ class Labels(ApiModel):
     """Age at which a prediction is counted, with or without a label."""
     min_coverage: Annotated[Decimal, Field(ge=0, le=1)] = 0.8
     """Minimum share of each revision's mature predictions that must have a label. Below it, the
-    gate has no data. LabelCoverage measures this share and ignores the limit.
+    gate has no data. LabelCoverage and Paired gates ignore the limit.
     """
+    default: ClassName | None = Field(default=None, repr=False)
+    """Paired: the label of a mature prediction that has none, for example "0" if only fraud is
+    reported. A label that arrives later replaces it."""
+    assume_random: bool | None = Field(default=None, repr=False)
+    """Paired: treat the labelled rows as a random sample, even if they measurably are not. The
+    verdict then says nothing about the other rows."""
+
+
+class ErrorCosts(ApiModel):
+    """The costs of a classifier's errors, in any one unit."""
+
+    false_positive: Annotated[LargeDecimal, Field(gt=0)]
+    """The cost of predicting the class of interest for a row of another class."""
+    false_negative: Annotated[LargeDecimal, Field(gt=0)]
+    """The cost of missing a row of the class of interest."""
 
 
 class KeyFigure(ApiModel):
@@ -98,7 +122,9 @@ class ErrorScale(ApiModel):
 
     highest: LargeDecimal | None = None
     """Larger errors are clipped to this value, in the unit of the target column. The test then
-    needs no assumption about errors, and outliers cannot dominate.
+    needs no assumption about errors, and outliers cannot dominate. MeanSquaredError instead clips
+    each label to this distance from the nearer prediction, and defaults to the 99th percentile of
+    stable's hold-out errors.
     """
     margin_unit: MarginUnit | None = None
     """Paired: the unit of `margin`. Default: Share."""
@@ -124,7 +150,7 @@ class Gate(ApiModel):
     """The metric to measure."""
     comparison: Comparison = Field(default_factory=default_comparison)
     """What the candidate is compared with. Default: Relative. FeatureDrift, FeatureSkew and
-    SampleRatio are always Absolute.
+    SampleRatio are always Absolute. The metrics from Detection to PredictedTotal are always Paired.
     """
     role: GateRole = Field(default_factory=default_role)
     """The effect of a verdict. Default: Guardrail, or Observe for FeatureDrift, because drift
@@ -136,9 +162,15 @@ class Gate(ApiModel):
     to stable's p99 at the start of the rollout, and its neighbours.
     """
     labels: Labels | None = None
-    """Accuracy and MeanAbsoluteError on split traffic, and LabelCoverage: how long to wait for
-    labels.
+    """How long to wait for labels. Required for Accuracy and MeanAbsoluteError on split traffic,
+    and for LabelCoverage. Optional for Paired gates on labels, which default to the `labels` of the
+    first Paired gate that has them.
     """
+    positive: ClassName | None = None
+    """Detection and Cost: the class of interest. Default: that of the model's objective. Accuracy
+    on split traffic: count only the labels of this class, which measures its recall."""
+    costs: ErrorCosts | None = None
+    """Cost: the costs of the two kinds of error."""
     kpi: KeyFigure | None = None
     """BusinessKPI: the business metric."""
     counters: CounterPair | None = None
@@ -149,9 +181,10 @@ class Gate(ApiModel):
     evaluated.
     """
     error: ErrorScale | None = None
-    """MeanAbsoluteError: how errors are measured."""
+    """MeanAbsoluteError and MeanSquaredError: how errors are measured."""
     by: Annotated[tuple[ColumnName, ...], Field(max_length=MAX_SEGMENT_COLUMNS)] | None = None
-    """Paired and Relative Accuracy and MeanAbsoluteError: columns whose segments are also judged
+    """Paired and Relative Accuracy and MeanAbsoluteError, Detection, Cost, BrierScore, LogLoss and
+    MeanSquaredError: columns whose segments are also judged
     separately. Each is a model input, or one of the project's `slices` or `protected` columns. The
     gate is never Safe while one of them cannot be judged. Default: the candidate's `slices` and
     `protected` columns, which delay Safe until the step's `maxDuration` at most. `[]` turns
@@ -166,13 +199,17 @@ class Gate(ApiModel):
     profile or the desired share. Paired: a loss of accuracy (default 0.02) or an increase in mean
     error (0.05 of stable's), where 0 requires proof that the candidate is better. For
     PredictionShift it is the share of differing predictions (0.05). RejectionRate: the share of
-    requests that the candidate rejects in addition to stable's (0.04).
+    requests that the candidate rejects in addition to stable's (0.04). Detection (0.1) and
+    ClassRecall (0.5): the share of stable's recall that is lost. Ranking: a loss of ROC AUC (0.02).
+    Cost, BrierScore, LogLoss and MeanSquaredError (0.05), and PredictedTotal (0.1): a share of
+    stable's value.
     """
     tolerance: LargeDecimal | None = None
     """Largest difference from stable that is not harm, in the unit of `margin` and at most
     `margin`. Without it, any proven difference is harm, however small. Available for Paired
     Accuracy and MeanAbsoluteError, and for Relative ErrorRate, Accuracy, MeanAbsoluteError,
-    Counters, RejectionRate and LatencyExceedance with a `threshold`."""
+    Counters, RejectionRate and LatencyExceedance with a `threshold`. Metrics that are always Paired
+    accept it too, and default to half of the margin."""
     alpha: Annotated[Decimal, Field(gt=0, le=0.05)] = Field(default_factory=default_alpha)
     """Probability, over the whole rollout, of a Harm verdict for a healthy candidate. Default:
     0.01, or 0.001 for SampleRatio, where Harm indicates a router fault.
@@ -185,10 +222,15 @@ class Gate(ApiModel):
     """ErrorRate, LatencyExceedance, Counters and RejectionRate: the most failures on one revision
     that may have one cause, such as a request and its retries. Default: 10. A larger value makes
     the gate slower; 1 assumes that failures are independent."""
+    confirm_bursts: bool | None = None
+    """RejectionRate, and Absolute gates that accept `maxBurst`: whether the promotion also needs a
+    proof, over the whole attempt, that holds for bursts of that size. Default: true."""
     detect_late_harm: bool | None = None
     """Whether half of `alpha` is reserved for harm that begins during the rollout. Default: true.
-    Available for the metrics of `maxBurst`, and for Accuracy, MeanAbsoluteError, BusinessKPI and
+    Available for the metrics of `maxBurst`, for those of `by`, and for BusinessKPI and
     FeatureSkew."""
+    on_harm: OnHarm | None = None
+    """Action when the gate proves harm. Default: Rollback."""
     on_no_data: OnNoData = OnNoData.HOLD
     """Action when the gate has no data for `noDataLimit`. Missing data is never a verdict."""
 
@@ -197,6 +239,7 @@ class Gate(ApiModel):
         """Omit newer fields that are unset, because saved rehearsals are keyed by the `repr`."""
         given = super().__repr_args__()
         newer = {"by", "error", "tolerance", "max_burst", "detect_late_harm"}
+        newer |= {"positive", "costs", "confirm_bursts", "on_harm"}
         return [(name, value) for name, value in given if name not in newer or value is not None]
 
 

@@ -55,6 +55,22 @@ class Metric(StrEnum):
     """Requests that the revision rejected as invalid (4xx), out of all that it received."""
     FEATURE_SKEW = "FeatureSkew"
     """Sampled rows whose features from the online store are wrong, according to the monitor."""
+    DETECTION = "Detection"
+    """Recall and precision of the class of interest. It needs only the labels of that class."""
+    COST = "Cost"
+    """Mean cost of false positives and false negatives."""
+    CLASS_RECALL = "ClassRecall"
+    """The recall of each class."""
+    BRIER_SCORE = "BrierScore"
+    """Mean squared error of a binary classifier's probabilities."""
+    LOG_LOSS = "LogLoss"
+    """Log loss of a binary classifier's probabilities, which are clipped at 0.001 and 0.999."""
+    RANKING = "Ranking"
+    """ROC AUC of a binary classifier's probabilities."""
+    MEAN_SQUARED_ERROR = "MeanSquaredError"
+    """Mean squared difference between a regression's predictions and their labels."""
+    PREDICTED_TOTAL = "PredictedTotal"
+    """The sum of the predicted numbers or probabilities. It may move only towards the true sum."""
 
 
 class Comparison(StrEnum):
@@ -77,6 +93,8 @@ class Family(Enum):
     """Requests that went wrong. They are known at once, and can come in bursts."""
     QUALITY = auto()
     """Differences between predictions and their labels."""
+    ASPECT = auto()
+    """One property of predictions, which alone does not show that their quality is as good."""
     COVERAGE = auto()
     """Mature predictions, including those without a label."""
     EVENTS = auto()
@@ -172,6 +190,30 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             predicate="receives wrong features",
             axis="wrong features",
         ),
+        Metric.DETECTION: MetricDefinition(
+            family=Family.QUALITY, margins={_PAIRED: 0.1}, noun="recall"
+        ),
+        Metric.COST: MetricDefinition(
+            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="mean cost"
+        ),
+        Metric.CLASS_RECALL: MetricDefinition(
+            family=Family.ASPECT, margins={_PAIRED: 0.5}, noun="recall by class"
+        ),
+        Metric.BRIER_SCORE: MetricDefinition(
+            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="Brier score"
+        ),
+        Metric.LOG_LOSS: MetricDefinition(
+            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="log loss"
+        ),
+        Metric.RANKING: MetricDefinition(
+            family=Family.ASPECT, margins={_PAIRED: 0.02}, noun="ROC AUC"
+        ),
+        Metric.MEAN_SQUARED_ERROR: MetricDefinition(
+            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="mean squared error"
+        ),
+        Metric.PREDICTED_TOTAL: MetricDefinition(
+            family=Family.ASPECT, margins={_PAIRED: 0.1}, noun="predicted total"
+        ),
     }
 )
 """Every metric. An Absolute rate that depends on the service has no default margin.
@@ -183,7 +225,7 @@ About 1,000 labelled pairs prove two points of accuracy when 5% of predictions d
 as often is a large effect according to Cohen (w of 0.5 at a share of 20%). 1.25 is the
 bioequivalence limit for ratios (EMA, CPMP/EWP/QWP/1401/98 Rev. 1). About 100,000 predictions per
 revision resolve 5% of a mean at a conversion rate of 10%. Correct features are never wrong, and
-about 5,000 rows prove less than 0.1%.
+about 5,000 rows prove less than 0.1%. About 400 positives prove a tenth of a recall of 50%.
 """
 
 
@@ -202,9 +244,15 @@ NO_RATES = RATIO_BY_CONSTANT | {Metric.MEAN_ABSOLUTE_ERROR}
 """Metrics whose Absolute `margin` is not a share of requests."""
 LABEL_METRICS = _select(Family.QUALITY)
 """Metrics that compare predictions with labels. Their gates accept `by`."""
+TALLY_METRICS = _select(Family.QUALITY, Family.ASPECT)
+"""Metrics whose Paired gates are judged on the ledger's pair log, and accept `labels`."""
+PAIRED_ONLY = frozenset(metric for metric, known in COMPARISONS.items() if known == (_PAIRED,))
+"""Metrics that need both predictions for a row. Their tolerance defaults to half of the margin."""
+ERROR_METRICS = frozenset({Metric.MEAN_ABSOLUTE_ERROR, Metric.MEAN_SQUARED_ERROR})
+"""Metrics of a regression's errors. Their gates accept `error`."""
 COVERAGE_METRICS = _select(Family.COVERAGE)
 """Metrics that always wait for labels, and require no minimum share of them."""
-DELAYED_METRICS = _select(Family.QUALITY, Family.COVERAGE, Family.EVENTS)
+DELAYED_METRICS = _select(Family.QUALITY, Family.ASPECT, Family.COVERAGE, Family.EVENTS)
 """Metrics that wait for labels or events."""
 BURST_METRICS = _select(Family.FAILURES)
 """Gates that accept `maxBurst`."""
@@ -212,7 +260,7 @@ DEFAULT_MAX_BURST = 10
 LATE_HARM_METRICS = _select(Family.FAILURES, Family.QUALITY, Family.EVENTS, Family.FEATURES)
 """Gates that accept `detectLateHarm`."""
 TOLERANT_METRICS: Mapping[Comparison, frozenset[Metric]] = MappingProxyType(
-    {_RELATIVE: BURST_METRICS | LABEL_METRICS, _PAIRED: LABEL_METRICS}
+    {_RELATIVE: BURST_METRICS | LABEL_METRICS, _PAIRED: TALLY_METRICS}
 )
 """Gates that accept a `tolerance`. LatencyExceedance also needs a `threshold` for it."""
 

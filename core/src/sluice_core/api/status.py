@@ -110,8 +110,8 @@ class PauseStatus(StatusModel):
     """A pause in a rollout."""
 
     reason: Word = ""
-    """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift, StableAway or
-    Incompatible."""
+    """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift, StableAway,
+    Incompatible, TradeOff or Overturned."""
     phase: Word = ""
     """The phase that is paused."""
     since: Instant | None = None
@@ -206,7 +206,11 @@ class GateStatus(StatusModel):
     """Measured size of failure bursts. Absent while failures look independent."""
     warning_code: Word = ""
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
-    `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected` or `HarmInOneSource`."""
+    `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`, `OneOutcome`,
+    `SelectiveLabels`, `UnevenDelays`, `ProvisionalLabels` or `ImmatureLabels`."""
+    concern: Word = ""
+    """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
+    Pause`, `FlagsMoved`, `TotalMoved`, `CumulativeLoss`, `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
@@ -217,6 +221,26 @@ class GateStatus(StatusModel):
     """Why the source provides no data."""
     error_code: Word = ""
     """Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`."""
+
+
+class LossStatus(StatusModel):
+    """What successive promotions have lost in one metric."""
+
+    metric: Word = ""
+    """The metric."""
+    loss: float = 0.0
+    """The estimated loss since the best or last accepted model, in the unit of a gate's margin."""
+
+
+class FollowUpStatus(StatusModel):
+    """Labels that arrive after a promotion, which continue to count for its Paired gates."""
+
+    baseline: Word = ""
+    """The revision that the stable one replaced."""
+    until: Instant | None = None
+    """When the gates stop counting."""
+    overturned: Text = ""
+    """How these labels contradict the promotion. Empty while they do not."""
 
 
 class AttemptStatus(StatusModel):
@@ -236,6 +260,8 @@ class AttemptStatus(StatusModel):
     """Highest weight that the candidate had."""
     ended_at: Instant | None = None
     """When the attempt ended."""
+    losses: tuple[LossStatus, ...] = Field(default=(), max_length=16)
+    """Losses of the model that was stable afterwards. They reduce the next rollout's margins."""
 
 
 class ConditionStatus(StatusModel):
@@ -528,6 +554,10 @@ class ModelDeploymentStatus(StatusModel):
     """Why the candidate is being rolled back, if it is."""
     going_back: bool = False
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
+    accepted: tuple[Word, ...] = Field(default=(), max_length=256)
+    """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
+    follow_up: FollowUpStatus | None = None
+    """Present while late labels can overturn the last promotion."""
     new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     preview: PreviewStatus | None = None

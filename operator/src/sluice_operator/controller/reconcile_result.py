@@ -36,6 +36,7 @@ IGNORED = "ActionIgnored"
 RESTARTED = "executed before the operator restarted; see the RolloutRun for the result"
 _ABOUT_CANDIDATE = frozenset(
     {
+        "Accepted",
         "GateHarm",
         "GateSafe",
         "Paused",

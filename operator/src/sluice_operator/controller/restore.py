@@ -2,13 +2,14 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.tally import ModelObjective
 from sluice_core.types import ActionVerb, Revision
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
@@ -21,6 +22,7 @@ from sluice_operator.rollout.frozen_texts import WAITING_CODES
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
     Attempt,
+    FollowUp,
     GateState,
     Pause,
     PauseReason,
@@ -33,6 +35,7 @@ from sluice_operator.rollout.status import (
 from sluice_operator.rollout.users import reset_step_safety
 
 _GATES: TypeAdapter[dict[str, GateState]] = TypeAdapter(dict[str, GateState])
+_OBJECTIVE: TypeAdapter[ModelObjective | None] = TypeAdapter(ModelObjective | None)
 
 
 class StatusFormatError(SluiceError):
@@ -53,9 +56,10 @@ def dump_checkpoint(status: Status, spec: Spec | None = None) -> str:
 
     Non-ASCII characters are not escaped, because six characters for each would be too long.
     """
-    revision = status.judged_revision.name if status.judged_revision else ""
+    revision = status.evidence_revision.name if status.evidence_revision else ""
     gates = _GATES.dump_python(dict(status.gates), mode="json")
     kept = {"step": status.step, "revision": revision, "gates": gates}
+    kept |= {"objective": asdict(status.objective)} if status.objective else {}
     whole = kept | ({"spec": spec.to_dict()} if spec is not None else {})
     return json.dumps(whole, ensure_ascii=False)
 
@@ -68,12 +72,12 @@ def restore_state(cluster: KubernetesApi, body: Object) -> RestoredState:
         StatusFormatError: The status is damaged.
     """
     status = parse_status(body)
-    if status.judged_revision is None or status.attempt == 0:
+    if status.evidence_revision is None or status.attempt == 0:
         return RestoredState(status=status)
     run = cluster.get(ROLLOUT_RUN, namespace_of(body), run_name(name_of(body), status.attempt))
     text = (run or {}).get("status", {}).get("checkpoint") or "{}"
     return RestoredState(
-        status=load_checkpoint(status, text), spec=_parse_spec(text, status.judged_revision.name)
+        status=load_checkpoint(status, text), spec=_parse_spec(text, status.evidence_revision.name)
     )
 
 
@@ -97,22 +101,23 @@ def load_checkpoint(status: Status, text: str) -> Status:
     Raises:
         StatusFormatError: The text is not a valid checkpoint.
     """
-    assert status.judged_revision is not None
+    assert status.evidence_revision is not None
     try:
         checkpoint = json.loads(text)
-        if checkpoint.get("revision") != status.judged_revision.name:
+        if checkpoint.get("revision") != status.evidence_revision.name:
             return status
         gates = _GATES.validate_python(checkpoint["gates"])
+        objective = _OBJECTIVE.validate_python(checkpoint.get("objective"))
     except (ValueError, KeyError, AttributeError) as error:
         raise StatusFormatError(
-            f"cannot read the saved gate evidence of {status.judged_revision.name} ({error});"
+            f"cannot read the saved gate evidence of {status.evidence_revision.name} ({error});"
             f" delete the RolloutRun {run_name(status.deployment, status.attempt)} to collect it"
             " again",
             code="DamagedCheckpoint",
         ) from error
     if checkpoint.get("step") != status.step:
         gates = {name: reset_step_safety(gate) for name, gate in gates.items()}
-    return replace(status, gates=gates)
+    return replace(status, gates=gates, objective=objective)
 
 
 def parse_status(body: Object) -> Status:
@@ -175,6 +180,8 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         peak_weight=traffic.get("peakWeight", 0),
         going_back=plain.get("goingBack", False),
         new_inputs=tuple(plain.get("newInputs", ())),
+        accepted=tuple(plain.get("accepted", ())),
+        follow_up=_parse_follow_up(plain["followUp"]) if plain.get("followUp") else None,
         preview=_parse_preview(plain["preview"]) if plain.get("preview") else None,
         pause=_parse_pause(pause) if pause else None,
         waiting=_parse_waiting((plain.get("governance") or {}).get("waiting")),
@@ -221,6 +228,11 @@ def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
     return Waiting(revision=revision, since=parse_time(plain["since"]))
 
 
+def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
+    until, finding = parse_time(plain["until"]), plain.get("overturned", "")
+    return FollowUp(baseline=plain["baseline"], until=until, overturned=finding)
+
+
 def _parse_preview(plain: Mapping[str, Any]) -> Preview:
     return Preview(
         stage=PreviewStage(plain["stage"]),
@@ -245,4 +257,5 @@ def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
         cause=restore_message(plain.get("code"), plain["cause"]),
         peak_weight=plain["peakWeight"],
         ended_at=parse_time(plain["endedAt"]),
+        losses=tuple((one["metric"], float(one["loss"])) for one in plain.get("losses", ())),
     )

@@ -42,6 +42,7 @@ def persistent_part(status: Status) -> Status:
         status,
         message="",
         gates={},
+        objective=None,
         step_since=None,
         blind_since=None,
         unready_since=None,

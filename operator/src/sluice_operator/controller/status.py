@@ -22,6 +22,7 @@ from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.segment_findings import list_findings, list_unjudged_columns
 from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import Message, get_code
+from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.conditions import (
     COMPATIBLE,
     QUALITY_JUDGED,
@@ -99,7 +100,7 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
-        gates = list(self.gates.values()) if _is_judging(status) else []
+        gates = list(self.gates.values()) if _is_judging(status) or status.follow_up else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
             generation = (body.get("status") or {}).get("observedGeneration", 0)
@@ -122,6 +123,8 @@ class StatusView:
             "retreat": _retreat(status),
             "goingBack": status.going_back or None,
             "newInputs": list(status.new_inputs) or None,
+            "accepted": list(status.accepted) or None,
+            "followUp": _follow_up(status),
             "preview": _preview(status),
             "stableAway": status.stable_away or None,
             "blindSince": _optional(status.blind_since),
@@ -339,6 +342,15 @@ def _pause(status: Status) -> Plain | None:
     }
 
 
+def _follow_up(status: Status) -> Plain | None:
+    if (one := status.follow_up) is None:
+        return None
+    finding = format_message(one.overturned) or None
+    return _without_none(
+        {"baseline": one.baseline, "until": format_time(one.until), "overturned": finding}
+    )
+
+
 def _preview(status: Status) -> Plain | None:
     if (preview := status.preview) is None:
         return None
@@ -360,6 +372,7 @@ def _retreat(status: Status) -> Plain | None:
 
 
 def _attempt(past: Attempt) -> Plain:
+    losses = [{"metric": metric, "loss": loss} for metric, loss in past.losses]
     return {
         "number": past.number,
         "revision": _revision(past.revision),
@@ -368,6 +381,7 @@ def _attempt(past: Attempt) -> Plain:
         **_code(past.cause),
         "peakWeight": past.peak_weight,
         "endedAt": format_time(past.ended_at),
+        **({"losses": losses} if losses else {}),
     }
 
 
@@ -393,7 +407,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
     shown: Plain = {"name": gate.name, "role": gate.role.value, "metric": gate.metric.value}
     if state is None:
         return shown | {"verdict": Verdict.INCONCLUSIVE.value, "samples": 0}
-    evidence = state.evidence
+    evidence, concern = state.evidence, get_concern(gate, state)
     effect = estimate_effect(state.test, evidence)
     return _without_none(
         shown
@@ -408,6 +422,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
             "message": format_message(format_findings(state)),
             "burstSize": rounded(find_burst_size(evidence.bursts)),
             "warningCode": get_code(find_warning(state.test, evidence)) or None,
+            "concern": concern and concern.value,
             **segments_to_dict(state, MAX_SHOWN_SEGMENTS),
             "blindSince": _optional(state.blind_since),
             "error": format_message(state.error) or None,

@@ -34,14 +34,17 @@ class EvidenceByMetric:
         self._taggers = [one for one in sources.values() if isinstance(one, RequestsTags)]
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
-        """See `EvidenceSource.windows`. Queries are batched into one call per metric."""
-        if not any(question.by for question in questions):
+        """See `EvidenceSource.windows`. There is one call per metric, and one for all tallies."""
+        if not any(question.by and question.tagged for question in questions):
             for source in dict.fromkeys(self._taggers):
                 source.withdraw_tags(name)
         answers: dict[str, Window] = {}
-        for metric in {question.metric for question in questions}:
-            asked = tuple(question for question in questions if question.metric == metric)
-            windows = self._ask(name, metric, asked)
+        batches: dict[str, list[GateQuery]] = {}
+        for question in questions:
+            is_shared = question.tally and question.metric in self._sources
+            batches.setdefault("" if is_shared else question.metric, []).append(question)
+        for asked in batches.values():
+            windows = self._ask(name, asked[0].metric, tuple(asked))
             answers |= {window.gate: window for window in windows}
         return tuple(answers[question.gate] for question in questions)
 

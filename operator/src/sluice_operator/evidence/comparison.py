@@ -14,6 +14,7 @@ from sluice_operator.rollout.interface_changes import (
     shares_labels,
 )
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.objective import choose_objective, find_objective_changes
 
 MAX_DIFFERENCES = 64
 """Unaccepted differences that one pass records. Further ones appear once these are accepted."""
@@ -38,6 +39,7 @@ def compare_models(
 ) -> ModelComparison:
     """Compare two revisions, whose interfaces `read` returns by name."""
     old, new = read(stable), read(candidate)
+    given = spec.compatibility or Compatibility()
     if isinstance(old, UnknownInterface):
         is_pending = old.is_pending and old.is_unreachable  # an older runtime never publishes one
         return ModelComparison(
@@ -46,13 +48,15 @@ def compare_models(
             task=_find_task(new),
             segments=_list_segment_columns(new),
             has_views=isinstance(new, ModelInterface) and new.has_views,
+            objective=choose_objective(new, new, given)
+            if isinstance(new, ModelInterface)
+            else None,
         )
     if isinstance(new, UnknownInterface):
         return ModelComparison(unknown=new.reason, is_pending=new.is_pending)
-    given = spec.compatibility or Compatibility()
     renamed = {one.candidate: one.stable for one in given.classes}
     inputs = list(find_input_changes(old, new))
-    changes = [*inputs, *find_output_changes(old, new, renamed)]
+    changes = [*inputs, *find_output_changes(old, new, renamed), *find_objective_changes(old, new)]
     breaking = [Difference(name=one.name, detail=one.detail) for one in changes if one.is_breaking]
     breaking.sort(key=lambda one: given.accepts(one.name))
     return ModelComparison(
@@ -62,6 +66,7 @@ def compare_models(
         may_reject_more=any(one.is_breaking for one in inputs),
         segments=_list_segment_columns(new),
         has_views=new.has_views,
+        objective=choose_objective(old, new, given) if shares_labels(old, new) else None,
     )
 
 

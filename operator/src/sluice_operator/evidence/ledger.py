@@ -19,6 +19,7 @@ from datetime import timedelta
 from itertools import pairwise
 from typing import ClassVar
 
+from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.api.v1alpha1 import AnswerPart, Comparison, Metric
 from sluice_core.errors import SpecError
 from sluice_core.text import format_count
@@ -42,6 +43,7 @@ from sluice_ledger.segments import CohortCounts, CohortSegments, request_segment
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
+from sluice_operator.evidence.ledger_pairs import PairLog
 from sluice_operator.evidence.ledger_segments import (
     read_cohort,
     read_pairs,
@@ -63,6 +65,8 @@ ENOUGH_ANSWERS = 100
 """The number of stable predictions required before the classes or edges are chosen."""
 ENOUGH_LABELS, ENOUGH_COVERAGE = 100, 0.5
 """Labels of the candidate, or their share, at which a gate without a maturity counts a cohort."""
+ENOUGH_POSITIVES = 5
+"""The same for a gate that counts the labels of one class."""
 MAX_CHECK_DELAY = timedelta(minutes=3)
 """How long a logged row may wait before the monitor is reported as missing."""
 _UNKNOWN_POSITION = 2**62
@@ -207,11 +211,23 @@ def count_when_labelled(ledger: Ledger, name: str, question: GateQuery) -> Windo
         window = (count_matured_accuracy if is_accuracy else sum_matured_errors)(ledger, name, due)
         assert window.coverage
         cohort = window.coverage[1]
-        if cohort.labelled >= min(ENOUGH_LABELS, ENOUGH_COVERAGE * cohort.matured):
+        if _is_countable(ledger, name, due, cohort):
             until = max(_parse_ticks(window.cursor, 2)[:2])
             left = max(waiting - cohort.labelled, 0)
             return replace(window, cursor=f"{until},{new.cursor},{left},{present},{users}")
     return replace(empty, cursor=f"{counted},{new.cursor},{waiting},{present},{users}")
+
+
+def _is_countable(ledger: Ledger, name: str, due: GateQuery, cohort: Cohort) -> bool:
+    """Return whether a cohort has enough labels. Those of only one of two classes mislead."""
+    if due.only_class is not None:
+        return cohort.labelled >= ENOUGH_POSITIVES
+    if cohort.labelled < min(ENOUGH_LABELS, ENOUGH_COVERAGE * cohort.matured):
+        return False
+    if due.positive is None or not cohort.labelled:
+        return True
+    _, positives, _ = _count_matured(ledger, name, replace(due, only_class=due.positive))
+    return 0 < positives.total.labelled < cohort.labelled
 
 
 def count_skew(ledger: Ledger, name: str, question: GateQuery) -> Window:
@@ -568,6 +584,7 @@ class LedgerEvidence:
         Metric.PREDICTION_SHIFT,
         Metric.BUSINESS_KPI,
         Metric.FEATURE_SKEW,
+        *sorted(PAIRED_ONLY),
     )
     """The metrics that the ledger provides."""
 
@@ -582,13 +599,16 @@ class LedgerEvidence:
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. A query without a cursor starts counting now."""
-        return tuple(self._window(name, question) for question in questions)
+        pairs = PairLog()
+        return tuple(self._window(name, question, pairs) for question in questions)
 
     def format_query(self, question: GateQuery) -> str:
         """Return the ledger call for a query, because the ledger has no query language."""
         stable, candidate = repr(question.stable), repr(question.candidate)
         if question.metric == Metric.FEATURE_SKEW:
             return f"ledger: SkewOutcomesQuery({candidate})"
+        if question.tally:
+            return f"ledger: PairLogQuery({stable}, {candidate})"
         if question.adapts_maturity:
             question = replace(question, adapts_maturity=False, maturity=timedelta.max)
         call = _LEDGER_METHODS.get(_find_query(question), "")
@@ -612,12 +632,14 @@ class LedgerEvidence:
         if ledger is not None:
             ledger.close()
 
-    def _window(self, name: str, question: GateQuery) -> Window:
+    def _window(self, name: str, question: GateQuery, pairs: PairLog) -> Window:
         try:
             if self._ledger is None:
                 self._ledger = self._open_ledger()
-            if question.by:
+            if question.by and question.tagged:
                 self._request_tags(self._ledger, name, question)
+            if question.tally:
+                return pairs.read(self._ledger, name, question)
             return (_find_query(question) or _refuse_metric)(self._ledger, name, question)
         except SpecError as error:
             return question.no_data(str(error))

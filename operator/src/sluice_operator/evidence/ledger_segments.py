@@ -6,11 +6,13 @@ All of its predictions then count as untagged.
 
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import asdict
 
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ColumnCounts, GateQuery, LabelSums, SegmentCounts
 from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.interface import Ledger
+from sluice_ledger.queries import CohortClassQuery
 from sluice_ledger.records import MaturityQuery, PairQuery
 from sluice_ledger.segments import CohortCounts, CohortSegments, PairedCounts, PairedSegments
 
@@ -39,7 +41,7 @@ def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegm
 
 def read_cohort(ledger: Ledger, due: MaturityQuery, query: GateQuery) -> CohortSegments:
     """Return the outcomes or the errors of one revision's mature predictions."""
-    if query.by:
+    if query.by and query.only_class is None:
         with suppress(OutdatedServiceError):
             return ledger.cohort_segments(due, query.candidate, query.by, query.highest_error)
     if query.metric == Metric.MEAN_ABSOLUTE_ERROR:
@@ -50,7 +52,10 @@ def read_cohort(ledger: Ledger, due: MaturityQuery, query: GateQuery) -> CohortS
         return CohortSegments(
             total=total, columns={}, cursor=errors.cursor, classifiers=errors.classifiers
         )
-    found = ledger.cohort_outcomes(due)
+    if query.only_class is None:
+        found = ledger.cohort_outcomes(due)
+    else:
+        found = ledger.query(CohortClassQuery(**asdict(due), label=query.only_class))
     total = CohortCounts(
         matured=found.matured, labelled=found.labelled, wrong=found.wrong, users=found.users
     )

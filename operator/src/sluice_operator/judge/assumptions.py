@@ -6,7 +6,14 @@ from sluice_core.types import Verdict
 from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.e_values import log_e_value
 from sluice_operator.judge.evidence import Evidence
-from sluice_operator.judge.hypothesis import ABSOLUTE, ERROR, PAIRED, REJECTIONS, GateHypotheses
+from sluice_operator.judge.hypothesis import (
+    ABSOLUTE,
+    DETECTION,
+    ERROR,
+    PAIRED,
+    REJECTIONS,
+    GateHypotheses,
+)
 from sluice_operator.judge.late_harm import SUSPICIOUS_E
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.message import Message
@@ -55,6 +62,9 @@ def describe_change(test: GateHypotheses, evidence: Evidence) -> str:
 
 def _do_totals_show_harm(test: GateHypotheses, evidence: Evidence) -> bool:
     """Return whether all windows together point to harm. If that is unknown, assume so."""
+    if evidence.paired:
+        has_estimate = evidence.samples and test.kind != DETECTION
+        return not has_estimate or evidence.paired.loss > test.tolerance
     if evidence.layers:
         return True
     if any(evidence.harm):

@@ -11,6 +11,7 @@ from sluice_kube.errors import SluiceError
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS
 from sluice_operator.judge.e_values import POINTS
+from sluice_operator.judge.pair_evidence import PairEvidence
 from sluice_operator.judge.segment_evidence import ColumnEvidence
 
 _NOTHING = (0.0,) * POINTS
@@ -71,7 +72,7 @@ class Evidence:
     __pydantic_config__: ClassVar[ConfigDict] = _STRICT
 
     verdict: Verdict = Verdict.INCONCLUSIVE
-    """Latched: once decided, later windows can only change it to Harm."""
+    """Latched: once decided, later windows can only change it to Harm, except with `paired`."""
     e_harm: float = 1.0
     """Current e-value of the harm mixture."""
     e_safe: float = 1.0
@@ -128,6 +129,8 @@ class Evidence:
     """
     products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """Paired MeanAbsoluteError: sum of the products of both errors."""
+    paired: Annotated[PairEvidence | None, Field(exclude_if=operator.not_)] = None
+    """Present if the gate is judged on a tally; see `judge.pairs`. It then uses no log wealth."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the sums of the windows' fields of these names."""

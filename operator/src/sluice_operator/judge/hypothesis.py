@@ -7,6 +7,7 @@ from math import inf
 from typing import Annotated, ClassVar
 
 from pydantic import Field
+from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.errors import SpecError
 
 RELATIVE = "Relative"
@@ -23,6 +24,7 @@ COVERAGE = "LabelCoverage"
 KEY_FIGURE = "BusinessKPI"
 REJECTIONS = "RejectionRate"
 SKEW = "FeatureSkew"
+DETECTION = "Detection"
 
 COMPARISONS: dict[str, tuple[str, ...]] = {
     PREDICTIONS: (RELATIVE, PAIRED),
@@ -32,6 +34,7 @@ COMPARISONS: dict[str, tuple[str, ...]] = {
     KEY_FIGURE: (RELATIVE,),
     REJECTIONS: (RELATIVE,),
     SKEW: (ABSOLUTE,),
+    **dict.fromkeys(PAIRED_ONLY, (PAIRED,)),
 }
 """The comparisons supported by metrics with dedicated tests. Other metrics support all."""
 
@@ -110,8 +113,11 @@ class GateHypotheses:
     """
     in_target_unit: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Paired MeanAbsoluteError: whether the margin is in the target's unit instead of a share."""
+    maturity: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    """Paired: the age in seconds at which the labels of a prediction are final."""
+    assumes_random_labels: Annotated[bool, Field(exclude_if=operator.not_)] = False
     source: str = ""
-    """Counter selectors, which identify the test but are not shown in messages."""
+    """Counter selectors or label settings, which identify the test but are not shown."""
 
     def __post_init__(self) -> None:
         """Reject values from which no test can be built."""
@@ -146,6 +152,11 @@ class GateHypotheses:
     def detail(self) -> str:
         """The details that follow the metric's name."""
         return self.metric.partition(" ")[2]
+
+    @property
+    def counts_errors(self) -> bool:
+        """Whether each label is either predicted or missed, so that limits are in points."""
+        return self.kind in {ACCURACY, DETECTION}
 
     @property
     def is_bounded(self) -> bool:

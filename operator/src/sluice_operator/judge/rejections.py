@@ -37,12 +37,12 @@ class RejectionTest(RatioTest):
     @override
     def harm(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
         """Bet that the difference is above the tolerance."""
-        return _compute_factors(counts, test.tolerance, HARM_TILTS)
+        return compute_factors(counts, test.tolerance, HARM_TILTS)
 
     @override
     def safe(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
         """Bet that the difference is below the margin."""
-        return _compute_factors(counts, test.margin, SAFE_TILTS)
+        return compute_factors(counts, test.margin, SAFE_TILTS)
 
     @override
     def allow_for_bursts(
@@ -78,7 +78,7 @@ class RejectionTest(RatioTest):
         )
 
 
-def _compute_factors(counts: FloatArray, difference: float, tilts: FloatArray) -> FloatArray:
+def compute_factors(counts: FloatArray, difference: float, tilts: FloatArray) -> FloatArray:
     """Return the log factors against the hypothesis that the shares differ by `difference`."""
     one_rejection = counts * (1.0, 0.0, 1.0, 0.0) + (0.0, 0.0, 0.0, 1.0)
     gain = np.expm1(ratio_factors(one_rejection, 1.0, tilts))

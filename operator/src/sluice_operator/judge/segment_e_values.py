@@ -144,7 +144,7 @@ def _mix(wealth: FloatArray, sign: float) -> FloatArray:
 
 
 def _is_paired_accuracy(test: GateHypotheses) -> bool:
-    return test.kind == ACCURACY and test.comparison == PAIRED
+    return test.counts_errors and test.comparison == PAIRED
 
 
 def _get_neutral(test: GateHypotheses) -> float:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from sluice_core.text import format_count, to_one_line
 from sluice_core.types import Verdict
 
+from sluice_operator.judge.counts import describe_metric
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.formatting import format_proof
 from sluice_operator.judge.hypothesis import ACCURACY, PAIRED, GateHypotheses
@@ -101,7 +102,7 @@ def _list_segments(test: GateHypotheses, column: ColumnEvidence) -> Iterator[Seg
 def _compute_metric(test: GateHypotheses, errors: float, labels: float) -> float | None:
     if not labels:
         return None
-    return 1 - errors / labels if test.kind == ACCURACY else errors / labels
+    return 1 - errors / labels if test.counts_errors else errors / labels
 
 
 def find_harmed_segment(test: GateHypotheses, evidence: Evidence) -> SegmentFinding | None:
@@ -131,7 +132,8 @@ def list_unjudged_columns(evidence: Evidence) -> list[Message]:
 
 def format_figures(test: GateHypotheses, segment: SegmentFinding) -> str:
     """Return the candidate's and stable's accuracy or mean error in a segment."""
-    what, digits = ("accuracy", ".1%") if test.kind == ACCURACY else ("mean error", ".4g")
+    what = "accuracy" if test.kind == ACCURACY else describe_metric(test.kind)
+    digits = ".1%" if test.counts_errors else ".4g"
     candidate, stable = (
         "unknown" if one is None else f"{one:{digits}}"
         for one in (segment.candidate, segment.stable)
@@ -143,7 +145,7 @@ def format_limit(test: GateHypotheses, limit: float) -> str:
     """Return a tolerance or a margin with its unit."""
     if test.comparison != PAIRED:
         return f"a ratio of {limit:.3g}"
-    if test.kind == ACCURACY:
+    if test.counts_errors:
         points = f"{100 * limit:.3g}"
         return f"{points} percentage point{'' if points == '1' else 's'}"
     return f"{limit:.3g}" if test.in_target_unit else f"{100 * limit:.3g}%"

@@ -92,6 +92,45 @@ def judge_segments(
     return replace(after, segments=columns, verdict=verdict)
 
 
+def recount_segments(
+    test: GateHypotheses,
+    before: Evidence,
+    after: Evidence,
+    counts: tuple[ColumnCounts, ...],
+    *,
+    is_corrected: bool,
+) -> Evidence:
+    """Apply `judge_segments` to counts that replace the earlier ones.
+
+    After a correction, a segment that is now beyond its margin withdraws the gate's Safe verdict.
+    """
+    emptied = tuple(
+        replace(
+            column,
+            untagged=0,
+            segments=tuple(
+                SegmentEvidence(one.value, verdict=one.verdict, e_harm=one.e_harm)
+                for one in column.segments
+            ),
+        )
+        for column in before.segments
+    )
+    start, window = replace(before, segments=emptied), Window(gate="", segments=counts)
+    judged = judge_segments(test, start, after, window)
+    if is_corrected and any(_has_lost_proof(test, column) for column in judged.segments):
+        return judge_segments(test, replace(start, verdict=Verdict.INCONCLUSIVE), after, window)
+    return judged
+
+
+def _has_lost_proof(test: GateHypotheses, column: ColumnEvidence) -> bool:
+    if not column.segments:
+        return False
+    sums = [one.total for one in column.segments]
+    margins = [compute_limits(test, share)[1] for share in compute_shares(column.segments)]
+    logs = zip(column.segments, SegmentTests(test, sums).log_safe(sums, margins), strict=True)
+    return any(one.verdict is Verdict.SAFE and log_safe < 0 for one, log_safe in logs)
+
+
 def accept_overall_proof(evidence: Evidence) -> Evidence:
     """Return the evidence as Safe if only default columns withhold that verdict."""
     if evidence.verdict is not Verdict.INCONCLUSIVE or not evidence.overall_safe:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import partial
 
 import numpy as np
+from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.types import Verdict, Window
 
 from sluice_operator.judge.assumptions import is_safety_withheld
@@ -12,6 +13,7 @@ from sluice_operator.judge.e_values import GREATEST_E, POINTS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import are_compared, count_matches, is_mismatch
+from sluice_operator.judge.pairs.update import update_pairs
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
 from sluice_operator.judge.segments import get_overall_test, judge_segments
@@ -29,14 +31,23 @@ def problem_of(test: GateHypotheses, window: Window) -> str:
     """
     if window.error:
         return Message("SourceError", window.error, detail=window.error)
+    if window.tally is not None:
+        return ""
+    if test.kind in PAIRED_ONLY:
+        return Message("MissingPairs", "the data source returned no paired counts")
     return choose_test(test).problem(test, window)
 
 
-def update(test: GateHypotheses, evidence: Evidence, window: Window) -> Evidence:
+def update(
+    test: GateHypotheses, evidence: Evidence, window: Window, earlier_loss: float = 0.0
+) -> Evidence:
     """Return the evidence after one more window. The result is bit-for-bit deterministic.
 
     Missing data neither passes nor fails the gate. Such a window returns the same object.
+    `earlier_loss` reduces the margin of a gate that is judged on a tally.
     """
+    if window.tally is not None:
+        return update_pairs(test, evidence, window.tally, earlier_loss)
     later = update_all([(get_overall_test(test, evidence), evidence, window)])[0]
     return later if later is evidence else judge_segments(test, evidence, later, window)
 

@@ -1,5 +1,6 @@
 """Describe what the evidence proves."""
 
+from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.assumptions import describe_bursts, describe_change
@@ -7,6 +8,11 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.formatting import format_progress, format_proof
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
+from sluice_operator.judge.pairs.findings import (
+    describe_label_problem,
+    estimate_pair_effect,
+    summarize_pairs,
+)
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import describe_gaps, explain_harm
 from sluice_operator.judge.segments import get_overall_test
@@ -16,18 +22,29 @@ from sluice_operator.message import Message
 
 def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
     """Return the estimate and bounds. They need a search and are for display, not for verdicts."""
-    return choose_test(test).effect(get_overall_test(test, evidence), evidence)
+    find = estimate_pair_effect if test.kind in PAIRED_ONLY else choose_test(test).effect
+    return find(get_overall_test(test, evidence), evidence)
+
+
+def summarize(test: GateHypotheses, evidence: Evidence) -> str:
+    """Describe the counts and the effect."""
+    has_no_counts = not (evidence.pairs.total or (evidence.worth and evidence.worth[0].count))
+    is_tally = test.kind in PAIRED_ONLY or (evidence.paired and has_no_counts)
+    describe = summarize_pairs if is_tally else choose_test(test).summary
+    return describe(get_overall_test(test, evidence), evidence)
 
 
 def explain(test: GateHypotheses, evidence: Evidence) -> str:
     """Describe the verdict, the counts and the effect with its bounds in one line."""
     overall = get_overall_test(test, evidence)
-    summary = choose_test(test).summary(overall, evidence)
+    summary = summarize(test, evidence)
     if harm := explain_harm(test, evidence, summary):
         return harm
     proof = _proof(overall, evidence)
     gaps = "" if evidence.verdict is Verdict.HARM else describe_gaps(test, evidence)
     text = f"{proof}; {summary}; {gaps}" if gaps else f"{proof}; {summary}"
+    if evidence.paired and (lost := evidence.paired.earlier_loss):
+        text += f"; earlier releases have used {lost:.3g} of the margin of {test.margin:g}"
     if warning := find_warning(test, evidence):
         text = f"{text}; {warning}"
         return Message("FindingsWithWarning", text, summary=summary, proof=proof, warning=warning)
@@ -40,6 +57,7 @@ def find_warning(test: GateHypotheses, evidence: Evidence) -> str:
         return ""  # the totals need not show harm to one segment
     return (
         describe_sources(evidence)
+        or describe_label_problem(test, evidence)
         or describe_bursts(test, evidence)
         or describe_change(test, evidence)
     )

@@ -5,20 +5,25 @@ records replay without them. No step waits for them.
 """
 
 from collections.abc import Collection, Iterator
-from functools import lru_cache
 from math import floor
 
 from sluice_core.api.defaults import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
-from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
+from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, Spec, StrategyType
+from sluice_core.tally import ModelObjective
 
 from sluice_operator.rollout.gates import build_hypotheses
-from sluice_operator.rollout.quality import find_quality_gates
+from sluice_operator.rollout.quality_guardrails import (
+    ALPHA,
+    CLASSIFICATION,
+    REGRESSION,
+    list_quality_guardrails,
+)
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import ALL_TRAFFIC, Status
+from sluice_operator.rollout.status import Status
 
-CLASSIFICATION, REGRESSION = "Classification", "Regression"
-ALPHA = 0.002
+__all__ = ["ALPHA", "CLASSIFICATION", "REGRESSION", "RESERVED_ALPHA", "add_builtin_gates"]
+
 RESERVED_ALPHA = 3 * ALPHA
 """For all built-in gates, so that no other gate changes when one of them is added."""
 
@@ -28,23 +33,16 @@ _REJECTIONS = Gate(
 _SKEW = Gate(name="skew", metric=Metric.FEATURE_SKEW, alpha=0.001)
 _QUALITY_ALPHA_WITH_SKEW = 0.0015
 """The two quality guardrails give up the alpha of the skew guardrail."""
-_QUALITY = {
-    (CLASSIFICATION, Comparison.PAIRED): (Metric.ACCURACY, 0.02, 0.01),
-    (CLASSIFICATION, Comparison.RELATIVE): (Metric.ACCURACY, 1.2, 1.05),
-    (REGRESSION, Comparison.PAIRED): (Metric.MEAN_ABSOLUTE_ERROR, 0.05, 0.025),
-    (REGRESSION, Comparison.RELATIVE): (Metric.MEAN_ABSOLUTE_ERROR, 1.1, 1.05),
-}
-"""Metric, margin and tolerance of the quality guardrails."""
-_QUALITY_NAMES = {Comparison.PAIRED: "shadow-quality", Comparison.RELATIVE: "canary-quality"}
 
 
-def add_builtin_gates(
+def add_builtin_gates(  # noqa: PLR0913 - one argument for each fact about the models
     spec: Spec,
     task: str,
     metrics: Collection[str],
     status: Status | None = None,
     *,
     has_views: bool = False,
+    objective: ModelObjective | None = None,
 ) -> Spec:
     """Return the spec with the built-in guardrails that its own gates do not replace.
 
@@ -54,11 +52,12 @@ def add_builtin_gates(
         metrics: The metrics that have a source.
         status: The current status. An attempt from before an upgrade keeps its alphas.
         has_views: Whether the candidate has feature views, which adds the skew guardrail.
+        objective: What the model is for. Without it, only accuracy or mean error is judged.
     """
     if not metrics or spec.strategy.type is StrategyType.IMMEDIATE:
         return spec
     names = {gate.name for gate in spec.gates}
-    listed = _list_gates(spec, task)
+    listed = _list_gates(spec, list_quality_guardrails(spec, task, objective, status))
     listed = _add_skew_gate(spec, listed) if has_views else listed
     wanted = [_rename(gate, names) for gate in listed if gate.metric in metrics]
     if status is not None and _would_lose_evidence(spec, status, wanted):
@@ -80,18 +79,10 @@ def _would_lose_evidence(spec: Spec, status: Status, builtin: Collection[Gate]) 
     return is_lowered and judged.name == build_revision(status.deployment, spec).name
 
 
-def _list_gates(spec: Spec, task: str) -> Iterator[Gate]:
+def _list_gates(spec: Spec, quality: Iterator[Gate]) -> Iterator[Gate]:
     if all(gate.metric is not Metric.REJECTION_RATE for gate in spec.gates):
         yield _REJECTIONS
-    own = find_quality_gates(spec, with_kpi=False)
-    # A Paired gate gets no data after the shadow, so the canary still needs its guardrail.
-    if not task or spec.strategy.ungated or any(g.comparison is not Comparison.PAIRED for g in own):
-        return
-    plan = spec.strategy.plan
-    if not own and any(step.mirror and step.mirror.percent for step in plan):
-        yield _build_quality_gate(task, Comparison.PAIRED)
-    if any(step.set_weight and step.set_weight < ALL_TRAFFIC for step in plan):
-        yield _build_quality_gate(task, Comparison.RELATIVE)
+    yield from quality
 
 
 def _add_skew_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
@@ -99,21 +90,9 @@ def _add_skew_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
         yield from others
         return
     lowered = {"alpha": _QUALITY_ALPHA_WITH_SKEW}
-    yield from (one if one is _REJECTIONS else one.model_copy(update=lowered) for one in others)
+    for one in others:
+        yield one if one is _REJECTIONS or one.on_harm else one.model_copy(update=lowered)
     yield _SKEW
-
-
-@lru_cache
-def _build_quality_gate(task: str, comparison: Comparison) -> Gate:
-    metric, margin, tolerance = _QUALITY[task, comparison]
-    return Gate(
-        name=_QUALITY_NAMES[comparison],
-        metric=metric,
-        comparison=comparison,
-        margin=margin,
-        tolerance=tolerance,
-        alpha=ALPHA,
-    )
 
 
 def _rename(gate: Gate, taken: Collection[str]) -> Gate:

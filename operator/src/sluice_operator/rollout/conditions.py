@@ -8,6 +8,10 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Event, ModelComparison, Routes, ServingStatus
 
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.message import Message
+from sluice_operator.rollout.concerns import find_concerns, format_concerns
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.gates import (
     find_enforced_gates,
     find_harmful_gate,
@@ -83,15 +87,19 @@ def build_attempt_conditions(
     spec: Spec, status: Status, comparison: ModelComparison | None
 ) -> tuple[Condition, ...]:
     """Return what has been checked about the judged revision, if it replaces another one."""
-    if status.judged_revision is None or status.baseline_revision is None:
+    if status.baseline_revision is None or status.evidence_revision is None:
         return ()
     quality = assess_quality(spec, status, comparison)
+    if status.follow_up and status.follow_up.overturned:
+        quality = Message(OVERTURNED, status.follow_up.overturned)
     judged = Condition(
         type=QUALITY_JUDGED,
         status=quality.code in JUDGED_CODES,
         reason=quality.code,
         message=quality,
     )
+    if status.judged_revision is None:
+        return (judged,)
     checks = (judged, _compatible(spec, comparison, status.new_inputs)) if comparison else (judged,)
     return (*checks, *_features_verified(spec, status), *_users_counted(status))
 
@@ -240,6 +248,9 @@ def _gates_passing(spec: Spec, status: Status) -> Condition:
     if harm is not None:
         state = status.gates[harm.name]
         message = f"{harm.name}: {explain_gate(state)}"
+    elif concerns := find_concerns(spec, status, Concern.SUSPECTED):
+        found = format_concerns(status, concerns)
+        return Condition(type="GatesPassing", status=False, reason="TradeOff", message=found)
     elif open_ones:
         yet = " yet" if status.on_trial else ""
         message = f"not proven safe{yet}: {format_unproven(status, open_ones)}"

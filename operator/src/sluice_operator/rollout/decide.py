@@ -37,6 +37,7 @@ from sluice_operator.rollout.rules.rollback import (
     roll_back_on_harm,
 )
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
+from sluice_operator.rollout.rules.trade_offs import hold_on_trade_off
 from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
@@ -63,6 +64,7 @@ RULES: tuple[Rule, ...] = (
     start_attempt_if_changed,
     hold_incompatible_candidate,
     fail_over_to_candidate,
+    hold_on_trade_off,
     hold_while_paused,
     prepare_candidate,
     wait_for_router,

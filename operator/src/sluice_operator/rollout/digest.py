@@ -46,12 +46,12 @@ def _select_fields(version: int) -> dict[str, Any]:
     revision, arm = _fields("name uri digest requirements"), _fields("total bad")
     test = _fields(
         "metric comparison margin alpha_harm alpha_safe min_samples min_coverage lowest highest"
-        " in_target_unit source max_burst detects_late_harm"
+        " in_target_unit source max_burst detects_late_harm maturity assumes_random_labels"
     )
     evidence = _fields(
         "verdict e_harm e_safe e_harm_max e_safe_max windows samples safe_samples harm safe below"
         " strata table_then layers safe_layers products spread safe_spread"
-        " bets starts bursts segments overall_safe repeats undecided sources",
+        " bets starts bursts segments overall_safe repeats undecided sources paired",
         stable=arm,
         candidate=arm,
         pairs=_fields("worse same better unlabelled both_wrong"),
@@ -66,11 +66,14 @@ def _select_fields(version: int) -> dict[str, Any]:
         coverage=_each(_fields("matured labelled wrong users")),
         error=has_texts,
     )
-    attempt = _fields("number outcome peak_weight ended_at", revision=revision, cause=has_texts)
+    attempt = _fields(
+        "number outcome peak_weight ended_at losses", revision=revision, cause=has_texts
+    )
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"
-        " new_inputs",
+        " new_inputs accepted objective",
+        follow_up=_fields("baseline until"),
         stable=revision,
         candidate=revision,
         previous=revision,

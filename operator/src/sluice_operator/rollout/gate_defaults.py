@@ -1,7 +1,7 @@
-"""Defaults for `maxBurst` and `detectLateHarm`.
+"""Defaults for `maxBurst`, `confirmBursts`, `detectLateHarm` and the `labels` of Paired gates.
 
-Like the built-in guardrails, they are filled in before a pass is recorded. Earlier records have
-neither field, and replay with the tests that decided them.
+Like the built-in guardrails, they are filled in before a pass is recorded. Earlier records lack
+these fields, and replay with the tests that decided them.
 """
 
 from collections.abc import Collection
@@ -10,7 +10,7 @@ from functools import lru_cache
 from sluice_core.api.metric import BURST_METRICS, DEFAULT_MAX_BURST, LATE_HARM_METRICS
 from sluice_core.api.v1alpha1 import Gate, Spec
 
-from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.gates import build_hypotheses, can_tally, has_constant_limit
 from sluice_operator.rollout.status import Status
 
 
@@ -21,9 +21,20 @@ def fill_gate_defaults(spec: Spec, metrics: Collection[str], status: Status | No
     """
     gates = tuple(
         fill_gate(gate) if gate.metric in metrics and not _has_begun(gate, status) else gate
-        for gate in spec.gates
+        for gate in _share_labels(spec.gates)
     )
     return spec if gates == spec.gates else spec.model_copy(update={"gates": gates})
+
+
+def _share_labels(gates: tuple[Gate, ...]) -> tuple[Gate, ...]:
+    """Apply the first declaration of how labels arrive to the other Paired gates."""
+    labels = next((gate.labels for gate in gates if gate.labels and can_tally(gate)), None)
+    return tuple(
+        gate.model_copy(update={"labels": labels})
+        if labels and can_tally(gate) and not gate.labels
+        else gate
+        for gate in gates
+    )
 
 
 @lru_cache(maxsize=4096)
@@ -32,6 +43,8 @@ def fill_gate(gate: Gate) -> Gate:
     defaults: dict[str, int | bool] = {}
     if gate.max_burst is None and gate.metric in BURST_METRICS:
         defaults["max_burst"] = DEFAULT_MAX_BURST
+    if gate.confirm_bursts is None and has_constant_limit(gate):
+        defaults["confirm_bursts"] = True
     if gate.detect_late_harm is None and gate.metric in LATE_HARM_METRICS:
         defaults["detect_late_harm"] = True
     return gate.model_copy(update=defaults)
@@ -41,4 +54,4 @@ def _has_begun(gate: Gate, status: Status | None) -> bool:
     state = status.gates.get(gate.name) if status else None
     if state is None or not (state.cursor or state.evidence.windows):
         return False
-    return state.test == build_hypotheses(gate)
+    return state.test == build_hypotheses(gate) != build_hypotheses(fill_gate(gate))

@@ -4,9 +4,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from functools import lru_cache
 
-from sluice_core.api.metric import COVERAGE_METRICS, LABEL_METRICS
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.metric import (
+    BURST_METRICS,
+    COVERAGE_METRICS,
+    ERROR_METRICS,
+    LABEL_METRICS,
+    PAIRED_ONLY,
+    TALLY_METRICS,
+)
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
+    AnalysisStep,
     AnswerPart,
     Comparison,
     Gate,
@@ -16,14 +25,21 @@ from sluice_core.api.v1alpha1 import (
     Spec,
 )
 from sluice_core.phase import Phase
+from sluice_core.tally import ModelObjective, TallyQuery
 from sluice_core.text import format_count
 from sluice_core.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
 
+from sluice_operator.judge.burst_proof import is_safe_despite_bursts
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.findings import describe_label_problem
+from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps
 from sluice_operator.judge.segments import list_columns
+from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import Message
+from sluice_operator.rollout.objective import AMOUNT, CLASSIFY
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import (
@@ -35,17 +51,21 @@ from sluice_operator.rollout.users import (
     is_dominated,
 )
 
+_WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN)
+"""Accepting one of these replaces the proof. After any other, the gate is judged on new terms."""
+
 
 @lru_cache(maxsize=4096)
 def build_hypotheses(gate: Gate) -> GateHypotheses:
     """Return the hypotheses of the sequential test that judges a gate."""
-    kpi, counters = gate.kpi, gate.counters
-    highest_error = _highest_error(gate)
+    kpi, labels = gate.kpi, gate.labels if can_tally(gate) else None
+    highest_error = MEASURES[gate.metric].find_highest(gate) if gate.metric in MEASURES else None
+    tolerance = gate.margin / 2 if gate.metric in PAIRED_ONLY else 0.0
     return GateHypotheses(
         metric=" ".join((gate.metric, *_describe_question(gate))),
         comparison=gate.comparison,
         margin=gate.margin,
-        tolerance=gate.tolerance or 0.0,
+        tolerance=tolerance if gate.tolerance is None else gate.tolerance,
         max_burst=gate.max_burst or 0,
         detects_late_harm=bool(gate.detect_late_harm),
         alpha_harm=gate.alpha,
@@ -55,8 +75,34 @@ def build_hypotheses(gate: Gate) -> GateHypotheses:
         lowest=kpi.lowest if kpi else None if highest_error is None else 0.0,
         highest=kpi.highest if kpi else highest_error,
         in_target_unit=bool(gate.error and gate.error.margin_unit is MarginUnit.TARGET),
-        source=f"{counters.bad} of {counters.total} by {counters.label}" if counters else "",
+        maturity=labels.maturity.total_seconds() if labels else 0.0,
+        assumes_random_labels=bool(labels and labels.assume_random),
+        source=_describe_source(gate),
     )
+
+
+def can_tally(gate: Gate) -> bool:
+    """Return whether a gate can be judged on the ledger's pair log."""
+    return gate.comparison is Comparison.PAIRED and gate.metric in TALLY_METRICS
+
+
+def has_constant_limit(gate: Gate) -> bool:
+    """Return whether a gate on failures can be Safe before any failure shows their burst size."""
+    is_absolute = gate.comparison is Comparison.ABSOLUTE and gate.metric in BURST_METRICS
+    return is_absolute or gate.metric is Metric.REJECTION_RATE
+
+
+def _describe_source(gate: Gate) -> str:
+    """Return the rest of the test's identity. Like `_describe_question`, it is a stored key."""
+    if counters := gate.counters:
+        return f"{counters.bad} of {counters.total} by {counters.label}"
+    cap = _highest_error(gate) if gate.metric in PAIRED_ONLY else None
+    parts = (gate.labels and gate.labels.default, _costs(gate), cap)
+    return repr(parts) if any(parts) else ""
+
+
+def _costs(gate: Gate) -> tuple[float, float] | None:
+    return (gate.costs.false_positive, gate.costs.false_negative) if gate.costs else None
 
 
 def _describe_question(gate: Gate) -> Iterator[str]:
@@ -68,6 +114,8 @@ def _describe_question(gate: Gate) -> Iterator[str]:
         yield f"over {format_duration(gate.threshold)}"
     if gate.kpi is not None:
         yield f"{gate.kpi.name} after {format_duration(gate.kpi.maturity)}"
+    if gate.positive is not None:
+        yield f"of class {gate.positive}"
     if gate.labels is not None:
         yield f"after {format_duration(gate.labels.maturity)}"
     if gate.answer is not None and gate.answer is not AnswerPart.CLASS:
@@ -76,7 +124,9 @@ def _describe_question(gate: Gate) -> Iterator[str]:
 
 def _min_coverage(gate: Gate) -> float:
     """Return the required label coverage. LabelCoverage itself requires none."""
-    labels = None if gate.metric in COVERAGE_METRICS else gate.labels
+    labels = (
+        None if gate.metric in COVERAGE_METRICS or can_tally(gate) or gate.positive else gate.labels
+    )
     return 0.0 if labels is None else labels.min_coverage
 
 
@@ -109,9 +159,12 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
         spec: Completed by `apply_defaults`.
         status: The current status.
     """
-    judged, against = status.judged_revision, status.stable
+    judged, against = status.evidence_revision, status.stable
     if judged is None or against is None:
         return ()
+    replaced = status.follow_up.baseline if status.follow_up else against.name
+    counted = (state.evidence.paired for state in status.gates.values())
+    since = min((one.tally.since for one in counted if one), default=None)
     baseline, renamed = status.baseline_revision or against, spec.compatibility
     classes = tuple((one.candidate, one.stable) for one in renamed.classes) if renamed else ()
     has_mirror = any(step.mirror for step in spec.strategy.plan)
@@ -123,7 +176,9 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
             gate=gate.name,
             metric=gate.metric,
             comparison=gate.comparison,
-            stable=(baseline if adapts_maturity(gate) else against).name,
+            stable=replaced
+            if can_tally(gate)
+            else (baseline if adapts_maturity(gate) else against).name,
             candidate=judged.name,
             cursor=get_gate_state(gate, status).cursor,
             rollout=format_rollout_id(judged.name, status.attempt),
@@ -138,9 +193,38 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
             adapts_maturity=adapts_maturity(gate),
             classes=classes,
             by=columns.get(gate.name, ()),
-            tagged=tagged,
+            tagged=tagged if status.judged_revision else (),
+            tally=_build_tally_query(gate, status),
+            since=since,
+            only_class=None if can_tally(gate) else gate.positive,
+            positive=status.objective.positive if status.objective else None,
         )
         for gate in find_active_gates(spec, status)
+    )
+
+
+def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
+    """Return None for a gate that counts labels as they arrive, without the pair log.
+
+    Accuracy and MeanAbsoluteError do so if the objective is unknown, or if they began that way.
+    """
+    if not can_tally(gate):
+        return None
+    evidence, objective = get_gate_state(gate, status).evidence, status.objective
+    is_required = gate.metric in PAIRED_ONLY or gate.labels or evidence.paired
+    if not is_required and (objective is None or evidence.samples):
+        return None
+    is_numeric = gate.metric in {*ERROR_METRICS, Metric.PREDICTED_TOTAL}
+    known = objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
+    cap = known.error_cap if gate.metric is Metric.MEAN_SQUARED_ERROR else None
+    return TallyQuery(
+        is_numeric=known.goal == AMOUNT,
+        is_multiclass=known.positive is None,
+        positive=gate.positive or known.positive,
+        costs=_costs(gate),
+        error_cap=_highest_error(gate) or cap,
+        default_label=gate.labels.default if gate.labels else None,
+        matches_flags=gate.metric is Metric.DETECTION and status.has_accepted(gate.name),
     )
 
 
@@ -180,16 +264,17 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
     Gates are queried before the candidate's first request, so that their cursors precede it. During
     a bake only the new stable serves, so comparisons and SampleRatio stop. The built-in quality
     guardrail continues, because labels for the canary's predictions may still arrive. No gate is
-    queried during a preview.
+    queried during a preview. Paired gates continue during the follow-up.
     """
+    followed = tuple(g for g in spec.gates if status.follow_up and _build_tally_query(g, status))
     if status.phase is Phase.BAKING:
-        return tuple(
+        return followed + tuple(
             gate
             for gate in spec.gates
             if (gate.comparison is Comparison.ABSOLUTE and gate.metric is not Metric.SAMPLE_RATIO)
             or adapts_maturity(gate)
         )
-    return spec.gates if status.on_trial and not status.is_previewing else ()
+    return spec.gates if status.on_trial and not status.is_previewing else followed
 
 
 def find_missing_sources(spec: Spec, windows: Iterable[Window]) -> dict[str, str]:
@@ -199,10 +284,9 @@ def find_missing_sources(spec: Spec, windows: Iterable[Window]) -> dict[str, str
 
 
 def find_harmful_gate(spec: Spec, status: Status) -> Gate | None:
-    """Return the first enforced gate that has proven harm."""
-    return next(
-        (g for g in find_enforced_gates(spec) if get_verdict(status, g.name) is Verdict.HARM), None
-    )
+    """Return the first enforced gate that has proven harm, and does not only pause."""
+    gates = (gate for gate in find_enforced_gates(spec) if gate.on_harm is not OnHarm.PAUSE)
+    return next((gate for gate in gates if get_verdict(status, gate.name) is Verdict.HARM), None)
 
 
 def find_enforced_gates(spec: Spec) -> tuple[Gate, ...]:
@@ -213,6 +297,35 @@ def find_enforced_gates(spec: Spec) -> tuple[Gate, ...]:
 def find_unproven(status: Status, names: Iterable[str]) -> tuple[str, ...]:
     """Return the names of the given gates that are not proven safe."""
     return tuple(name for name in names if get_verdict(status, name) is not Verdict.SAFE)
+
+
+def find_blocking(spec: Spec, status: Status, names: Iterable[str], to: int) -> tuple[str, ...]:
+    """Return those of the given gates that keep the rollout from entering step `to`.
+
+    A gate blocks unless it is Safe or its finding is accepted. The last step that waits for it also
+    needs the proof that allows for bursts.
+    """
+    plan = spec.strategy.plan
+    awaited = set(find_awaited_gates(spec, status))
+    later = {name for step in plan[to:] if step.analysis for name in step.analysis.gates}
+
+    def is_blocking(name: str) -> bool:
+        if get_verdict(status, name) is not Verdict.SAFE:
+            return not any(status.has_accepted(name, concern) for concern in _WAIVED)
+        gate, state = spec.gate(name), status.gates[name]
+        has_waited = any(name in step.analysis.gates for step in plan if step.analysis)
+        is_last = name in awaited - later if has_waited else to >= len(plan)
+        is_due = is_last and bool(gate.confirm_bursts) and has_constant_limit(gate)
+        return is_due and not is_safe_despite_bursts(state.test, state.evidence)
+
+    return tuple(filter(is_blocking, names))
+
+
+def find_time_limit(spec: Spec, analysis: AnalysisStep) -> timedelta:
+    """Return `maxDuration`, plus the time before a Paired gate can count its first label."""
+    gates = (gate for gate in spec.gates if gate.name in analysis.gates and can_tally(gate))
+    waits = (gate.labels.maturity for gate in gates if gate.labels)
+    return analysis.max_duration + max(waits, default=timedelta(0))
 
 
 def format_unproven(status: Status, names: Iterable[str]) -> str:
@@ -231,13 +344,19 @@ def format_unproven(status: Status, names: Iterable[str]) -> str:
 def _hint_evidence(state: GateState | None) -> str:
     if state is None:
         return ""
+    if state.evidence.verdict is Verdict.SAFE:
+        return f"needs more requests to rule out bursts of {state.test.max_burst} failures"
     hint = "needs new users, because each user counts once" if counts_users_once(state) else ""
     return "; ".join(filter(None, (_hint_labels(state), hint)))
 
 
 def _hint_labels(state: GateState) -> str:
-    if state.test.kind not in LABEL_METRICS:
+    if state.test.kind not in TALLY_METRICS:
         return ""
+    if problem := describe_label_problem(state.test, state.evidence):
+        return problem
+    if (paired := state.evidence.paired) and paired.concern is Concern.SUSPECTED:
+        return f"suspects harm or a trade-off; {summarize(state.test, state.evidence)}"
     if state.evidence.samples:
         return describe_gaps(state.test, state.evidence, with_thin=False)
     if waiting := state.evidence.pairs.unlabelled:

@@ -15,6 +15,8 @@ from sluice_operator.rollout.model_interface import InputInterface, ModelInterfa
 
 RARE = 0.02
 """Share of the training rows below which a value is rare."""
+RARE_CLASS = 0.001
+"""The same for lost classes, which are often the ones that matter most."""
 MAX_NAMES = 6
 """Categories or classes that one description lists."""
 
@@ -110,7 +112,8 @@ def find_output_changes(
         old, new = _format_names(stable.classes), _format_names(candidate.classes)
         shares = (_sum_shares(stable, lost), _sum_shares(candidate, gained))
         detail = f"the classes changed from {old} to {new}"
-        yield Change("classes", detail, any(map(_is_common, shares)))
+        has_lost = (shares[0] or 0.0) >= RARE_CLASS
+        yield Change("classes", detail, has_lost or any(map(_is_common, shares)))
     yield from _compare_outputs(stable, candidate)
 
 

@@ -34,6 +34,30 @@ class SegmentColumn(BaseModel):
     column: str
 
 
+class CostsInterface(BaseModel):
+    """The costs of a classifier's errors."""
+
+    model_config = ConfigDict(frozen=True)
+
+    false_positive: float
+    false_negative: float
+
+
+class ObjectiveInterface(BaseModel):
+    """What the model is for. `sluice_package.objective` documents the fields."""
+
+    model_config = ConfigDict(frozen=True)
+
+    goal: str
+    is_declared: bool = False
+    positive: str | None = None
+    costs: CostsInterface | None = None
+    has_probabilities: bool = False
+    loss: str | None = None
+    error_cap: float | None = None
+    has_total: bool = False
+
+
 class ModelInterface(BaseModel):
     """The inputs, classes and outputs of one model. Unknown fields are ignored."""
 
@@ -46,3 +70,5 @@ class ModelInterface(BaseModel):
     """V2 datatype of each output; None until the model is loaded."""
     segments: tuple[SegmentColumn, ...] = ()
     has_views: bool = False
+    objective: ObjectiveInterface | None = None
+    """None if the model server is from an earlier release."""

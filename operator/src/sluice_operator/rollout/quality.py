@@ -1,17 +1,27 @@
 """Report whether a rollout has judged the quality of the candidate's predictions."""
 
+from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_core.text import format_count
 from sluice_core.types import ModelComparison, Verdict
 
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.findings import describe_label_problem
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     find_harmed_segment,
     is_harmed_overall,
 )
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_enforced_gates, get_gate_state
+from sluice_operator.rollout.concerns import find_concerns, format_concerns
+from sluice_operator.rollout.gates import (
+    adapts_maturity,
+    find_enforced_gates,
+    get_gate_state,
+    get_verdict,
+)
+from sluice_operator.rollout.objective import DETECT
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import DOMINANT_USER, is_dominated
@@ -33,12 +43,16 @@ def assess_quality(
     spec: Spec, status: Status, comparison: ModelComparison | None = None
 ) -> Message:
     """Return what the gates of this attempt have proven about prediction quality."""
-    states = {gate.name: get_gate_state(gate, status) for gate in find_quality_gates(spec)}
+    gates = find_quality_gates(spec)
+    if concerns := find_concerns(spec, status, Concern.SUSPECTED):
+        return Message("QualityTradeOff", format_concerns(status, concerns))
+    states = {gate.name: get_gate_state(gate, status) for gate in _select_main(gates, status)}
     verdicts = {name: state.evidence.verdict for name, state in states.items()}
     is_unread = comparison is not None and bool(comparison.unknown) and not comparison.task
     lacks_columns = is_unread and any(
         supports_segments(gate) and gate.by is None and not states[gate.name].evidence.segments
-        for gate in find_quality_gates(spec)
+        for gate in gates
+        if gate.name in states
     )
     unknown = _COLUMNS_UNKNOWN if lacks_columns else ""
     if harm := [name for name, verdict in verdicts.items() if verdict is Verdict.HARM]:
@@ -46,7 +60,29 @@ def assess_quality(
         return Message("QualityHarm", f"gate {harm[0]} proved that predictions are worse{where}")
     if safe := [name for name, verdict in verdicts.items() if verdict is Verdict.SAFE]:
         text = f"gate {safe[0]} proved that prediction quality is within its margin"
+        text += f", after a user accepted {', '.join(status.accepted)}" if status.accepted else ""
         return Message("QualitySafe", _add_gaps(text, [states[name] for name in safe], unknown))
+    return _explain_no_verdict(states, unknown)
+
+
+def _select_main(gates: tuple[Gate, ...], status: Status) -> list[Gate]:
+    """Leave out the gates whose Safe verdict alone does not show that quality is as good."""
+    is_detector = status.objective is not None and status.objective.goal == DETECT
+    main = [
+        gate
+        for gate in gates
+        if gate.on_harm is not OnHarm.PAUSE
+        and not (
+            is_detector and adapts_maturity(gate) and get_verdict(status, gate.name) is Verdict.SAFE
+        )
+    ]
+    return main or [gate for gate in gates if gate.on_harm is OnHarm.PAUSE]
+
+
+def _explain_no_verdict(states: dict[str, GateState], unknown: str) -> Message:
+    problems = (describe_label_problem(state.test, state.evidence) for state in states.values())
+    if problem := next(filter(None, problems), ""):
+        return Message("UnusableLabels", f"{_NOT_JUDGED}: {problem}")
     if samples := max((state.evidence.samples for state in states.values()), default=0):
         text = f"{_NOT_JUDGED}: no verdict after {format_count(samples, 'labelled prediction')}"
         fullest = max(states.values(), key=lambda state: state.evidence.samples)

@@ -124,9 +124,12 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     serving = _observe_serving(memory, clients)
     comparison = _compare_models(own, before, serving, clients)
     task, has_views = (comparison.task, comparison.has_views) if comparison else ("", False)
-    spec = add_builtin_gates(own, task, clients.builtin_metrics, before, has_views=has_views)
+    objective = before.get_objective(comparison) if before.evidence_revision else None
+    spec = add_builtin_gates(
+        own, task, clients.builtin_metrics, before, has_views=has_views, objective=objective
+    )
     spec = fill_gate_defaults(spec, clients.builtin_metrics, before)
-    queries = build_queries(spec, before)
+    queries = build_queries(spec, replace(before, objective=objective))
     names = {gate.name for gate in own.gates}
     windows = tuple(  # a candidate does not wait for the source of a built-in gate
         one if one.gate in names else replace(one, away=False)
@@ -141,7 +144,9 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         clearance=desired.clearance,
         barred=desired.barred,
         comparison=comparison,
-        users=clients.find_user_traffic(queries[0].rollout) if queries else None,
+        users=clients.find_user_traffic(queries[0].rollout)
+        if queries and before.judged_revision
+        else None,
         preview=clients.observe_preview(before.deployment) if before.preview else None,
         sign_off=desired.sign_off,
     )

@@ -20,7 +20,7 @@ from sluice_operator.judge.segments import (
     blocks_safety,
     find_problem,
 )
-from sluice_operator.rollout.gates import find_objectives, get_gate_state
+from sluice_operator.rollout.gates import find_objectives, find_time_limit, get_gate_state
 from sluice_operator.rollout.status import PauseReason, Status
 
 TAG_GRACE = timedelta(minutes=2)
@@ -30,7 +30,8 @@ every 30 seconds."""
 
 def supports_segments(gate: Gate) -> bool:
     """Return whether a gate compares the errors of both models."""
-    return gate.metric in LABEL_METRICS and gate.comparison is not Comparison.ABSOLUTE
+    is_split = gate.comparison is Comparison.RELATIVE and gate.positive is None
+    return gate.metric in LABEL_METRICS and (is_split or gate.comparison is Comparison.PAIRED)
 
 
 def remove_segments(spec: Spec) -> Spec:
@@ -137,6 +138,6 @@ def _find_overdue_gates(spec: Spec, status: Status, now: datetime) -> tuple[str,
         return find_objectives(spec) if now - pause.since >= limit else ()
     analysis = plan[status.step].analysis if status.step < len(plan) else None
     counted_until = min(pause.since if pause else now, status.blind_since or now)
-    if analysis is None or status.time_in_step(counted_until) < analysis.max_duration:
+    if analysis is None or status.time_in_step(counted_until) < find_time_limit(spec, analysis):
         return ()
     return (*analysis.gates, *find_objectives(spec))

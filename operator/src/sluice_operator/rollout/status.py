@@ -10,7 +10,15 @@ from typing import Annotated
 
 from pydantic import Field
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
-from sluice_core.types import ActionVerb, Cohort, DesiredTraffic, Revision, UserTraffic
+from sluice_core.tally import ModelObjective
+from sluice_core.types import (
+    ActionVerb,
+    Cohort,
+    DesiredTraffic,
+    ModelComparison,
+    Revision,
+    UserTraffic,
+)
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
@@ -35,6 +43,15 @@ class PauseReason(StrEnum):
     """Stable is unavailable. A candidate that already serves clients serves instead."""
     INCOMPATIBLE = "Incompatible"
     """The candidate's inputs, classes or outputs differ in a way that the spec does not accept."""
+    TRADE_OFF = "TradeOff"
+    """A gate has a concern that a user must accept."""
+    OVERTURNED = "Overturned"
+    """Later or corrected labels have removed a gate's proof of safety."""
+
+
+CONCERN_PAUSES = frozenset({PauseReason.TRADE_OFF, PauseReason.OVERTURNED})
+Losses = tuple[tuple[str, float], ...]
+"""Metrics, each with a loss in the unit of its margin."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,6 +130,19 @@ class Attempt:
     cause: str
     peak_weight: int
     ended_at: datetime
+    losses: Annotated[Losses, Field(exclude_if=operator.not_)] = ()
+    """What successive promotions had lost when the attempt ended; see `rollout.losses`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FollowUp:
+    """The time after a promotion in which labels for its shadow still count."""
+
+    baseline: str
+    """The revision that the stable one replaced."""
+    until: datetime
+    overturned: str = ""
+    """How these labels contradict the promotion."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,6 +195,11 @@ class Status:
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
     new_inputs: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    accepted: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
+    """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
+    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = None
+    """The attempt's objective, which also applies while the interfaces cannot be read."""
+    follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
     preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
     pause: Pause | None = None
     waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
@@ -249,6 +284,21 @@ class Status:
     def judged_revision(self) -> Revision | None:
         """The revision that guardrails watch: the candidate, or the new stable while it bakes."""
         return self.stable if self.phase is Phase.BAKING else self.candidate
+
+    @property
+    def evidence_revision(self) -> Revision | None:
+        """The revision for which gates collect evidence, including during a follow-up."""
+        return self.judged_revision or (self.stable if self.follow_up else None)
+
+    def has_accepted(self, gate: str, concern: str = "") -> bool:
+        """Return whether a user has accepted this concern of a gate, or by default any."""
+        return any(one.startswith(f"{gate}/{concern}") for one in self.accepted)
+
+    def get_objective(self, comparison: ModelComparison | None) -> ModelObjective | None:
+        """Return the objective of this pass, preferring the known one to an incomplete reading."""
+        if comparison is None or (comparison.unknown and self.objective):
+            return self.objective
+        return comparison.objective
 
     @property
     def baseline_revision(self) -> Revision | None:

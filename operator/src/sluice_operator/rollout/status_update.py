@@ -4,18 +4,21 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_core.api.metric import BURST_METRICS, LABEL_METRICS
+from sluice_core.api.metric import BURST_METRICS, TALLY_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 
+from sluice_operator.judge.pairs.table import count_missed_by_stable
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
+from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
     format_verdict,
     get_gate_state,
 )
+from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.new_inputs import find_new_inputs
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.sample_ratio import (
@@ -41,7 +44,9 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     before = status = clamp_times(status, seen.now)
     status = assign_columns(spec, status, seen.comparison, seen.now)
     for window in seen.windows:
-        status = _add_window(spec, status, window, seen)
+        added = _add_window(spec, status, window, seen)
+        is_idle = status.follow_up and not status.judged_revision
+        status = status if is_idle and not has_news(status, added, window) else added
     status = replace(
         apply_user_traffic(before, status, seen),
         stable_away=_is_stable_down(status, seen),
@@ -49,12 +54,14 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         unready_since=_unready_since(status, seen),
         drift_since=_drift_since(status, seen),
         steady_since=find_steady_since(status, seen),
+        objective=status.get_objective(seen.comparison),
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
     status = release_default_columns(spec, _track_missing_metrics(spec, status, seen.now), seen.now)
+    status, events = update_follow_up(spec, status, seen.now)
     return RuleResult(
         status=status,
-        events=tuple(_build_verdict_events(spec, before, status, seen.now)),
+        events=(*_build_verdict_events(spec, before, status, seen.now), *events),
     )
 
 
@@ -73,8 +80,9 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
             "the models have different tasks or class names, so this gate cannot compare them;"
             " use an Absolute gate",
         )
+        cursor = state.cursor if window.tally else window.cursor  # a tally must miss no change
         state = replace(
-            state, cursor=window.cursor, error=error, blind_since=state.blind_since or seen.now
+            state, cursor=cursor, error=error, blind_since=state.blind_since or seen.now
         )
     elif unmatched := _count_unmatched_labels(gate, state, window, seen):
         text = (
@@ -94,7 +102,7 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
     elif _may_grow(state, seen.now) and _lacks_one_revision(gate, status, window):
         state = replace(state, error="", blind_since=None)
     else:
-        state = _count_window(state, window, seen)
+        state = _count_window(state, window, seen, get_earlier_loss(status, gate.name, state))
     return replace(status, gates={**status.gates, gate.name: state})
 
 
@@ -107,7 +115,7 @@ def _compares_unlike_models(spec: Spec, gate: Gate, seen: Observation) -> bool:
         return False
     if gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE:
         return not (spec.compatibility and spec.compatibility.classes)
-    reads_predictions = gate.metric in {*LABEL_METRICS, Metric.PREDICTION_SHIFT}
+    reads_predictions = gate.metric in {*TALLY_METRICS, Metric.PREDICTION_SHIFT}
     return reads_predictions and gate.comparison is not Comparison.ABSOLUTE
 
 
@@ -120,6 +128,8 @@ def _count_unmatched_labels(gate: Gate, state: GateState, window: Window, seen: 
         return 0
     if gate.metric is not Metric.ACCURACY or gate.comparison is Comparison.ABSOLUTE:
         return 0
+    if window.tally is not None:
+        return count_missed_by_stable(window.tally)
     if (pairs := window.pairs) is not None:
         return pairs.total if pairs.better + pairs.both_wrong == pairs.total else 0
     stable = window.stable
@@ -137,11 +147,13 @@ def _lacks_one_revision(gate: Gate, status: Status, window: Window) -> bool:
     return not all(arm and arm.total for arm in (window.stable, window.candidate))
 
 
-def _count_window(state: GateState, window: Window, seen: Observation) -> GateState:
+def _count_window(
+    state: GateState, window: Window, seen: Observation, earlier_loss: float
+) -> GateState:
     """Return the gate's state with the window added."""
     return GateState(
         test=state.test,
-        evidence=update(state.test, state.evidence, window),
+        evidence=update(state.test, state.evidence, window, earlier_loss),
         cursor=window.cursor,
         seen_at=seen.now,
         coverage=_add_coverage(state.coverage, window.coverage),

@@ -117,7 +117,8 @@ def reset_step_safety(state: GateState) -> GateState:
     """Return the gate's state at the start of a new analysis step.
 
     A gate that counts each user once keeps its evidence, because it cannot count them again.
+    So does one on a tally, whose labels may still be arriving.
     """
-    if counts_users_once(state):
+    if counts_users_once(state) or state.evidence.paired:
         return state
     return replace(state, evidence=reset_safety(state.evidence))

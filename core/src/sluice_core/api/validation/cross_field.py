@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from sluice_core.api.defaults import FAMILY_ALPHA, TYPES_WITH_STEPS, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_DRIFT_GATES, MAX_SHIFT_GATES, MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
-from sluice_core.api.validation.gate import cel_alpha, cel_role
+from sluice_core.api.validation.gate import cel_alpha, cel_is_paired, cel_role
 from sluice_core.api.validation.rule import WITH_GATES, Rule
 
 _TOO_LONG = "remove some, because their evidence would not fit in a RolloutRun"
@@ -222,14 +222,12 @@ CROSS_FIELD = (
     Rule(
         name="pairs-need-a-mirror",
         at="spec",
-        cel="!self.gates.exists(g, has(g.comparison) && g.comparison == 'Paired')"
+        cel=f"!self.gates.exists(g, {cel_is_paired('g')})"
         " || (self.strategy.steps.size() == 0 && self.strategy.type in ['Shadow', 'BlueGreen'])"
         " || self.strategy.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)",
         message="gates: a Paired gate compares both revisions on the same requests, so it requires"
         " a mirror step; add mirror: {percent: 100}",
-        offender=_cel_first_gate(
-            "has(self.gates[i].comparison) && self.gates[i].comparison == 'Paired'"
-        ),
+        offender=_cel_first_gate(cel_is_paired("self.gates[i]")),
         check=_pairs_need_a_mirror,
     ),
     Rule(
@@ -246,7 +244,8 @@ CROSS_FIELD = (
     Rule(
         name="guardrails-share-one-alpha",
         at="spec",
-        cel=f"self.gates.filter(g, {cel_role('g')} == 'Guardrail').map(g, {cel_alpha('g')}).sum()"
+        cel=f"self.gates.filter(g, {cel_role('g')} == 'Guardrail'"
+        f" && !(has(g.onHarm) && g.onHarm == 'Pause')).map(g, {cel_alpha('g')}).sum()"
         f" <= {FAMILY_ALPHA + _ROUNDING:.9f}",
         message=f"gates: the alphas of all Guardrail gates sum to more than {FAMILY_ALPHA}, the"
         " limit on the false rollback probability; lower them, or set role: Observe on some gates",

@@ -8,12 +8,15 @@ from sluice_core.api.metric import (
     BURST_METRICS,
     COMPARISONS,
     COVERAGE_METRICS,
+    ERROR_METRICS,
     LABEL_METRICS,
     LATE_HARM_METRICS,
     NO_MARGIN,
     NO_RATES,
+    PAIRED_ONLY,
     RATIO_BY_CONSTANT,
     SAMPLE_RATIO_ALPHA,
+    TALLY_METRICS,
     TOLERANT_METRICS,
 )
 from sluice_core.api.scalars import format_duration, parse_duration
@@ -48,7 +51,8 @@ def _cel_list(metrics: frozenset[Metric]) -> str:
 
 
 def _name_all(metrics: frozenset[Metric]) -> str:
-    return " and ".join(sorted(metrics))
+    *first, last = sorted(metrics)
+    return f"{', '.join(first)} and {last}" if first else last
 
 
 def _comparable_by(comparison: Comparison) -> str:
@@ -59,7 +63,7 @@ def _comparable_by(comparison: Comparison) -> str:
 _ABSOLUTE_ONLY = frozenset(m for m, known in COMPARISONS.items() if known[0] is Comparison.ABSOLUTE)
 _COMPARISON = (
     f"(has(self.comparison) ? self.comparison : self.metric in {_cel_list(_ABSOLUTE_ONLY)}"
-    " ? 'Absolute' : 'Relative')"
+    f" ? 'Absolute' : self.metric in {_cel_list(PAIRED_ONLY)} ? 'Paired' : 'Relative')"
 )
 """CEL for a gate's comparison, including the default, which is not stored in the object."""
 _IS_RATE = (
@@ -77,6 +81,12 @@ def cel_role(gate: str) -> str:
     """Return CEL for a gate's role, including the default."""
     observed = f"{gate}.metric == 'FeatureDrift' ? 'Observe' : 'Guardrail'"
     return f"(has({gate}.role) ? {gate}.role : {observed})"
+
+
+def cel_is_paired(gate: str) -> str:
+    """Return CEL for whether a gate is Paired, including by default."""
+    default = f"{gate}.metric in {_cel_list(PAIRED_ONLY)}"
+    return f"(has({gate}.comparison) ? {gate}.comparison == 'Paired' : {default})"
 
 
 def cel_alpha(gate: str) -> str:
@@ -132,6 +142,12 @@ def _margin_is_a_loss(gate: Gate) -> str:
     return f".margin: {gate.margin:g} is not an accuracy loss below 1; use a value such as 0.02"
 
 
+def _margin_is_a_share(gate: Gate) -> str:
+    if gate.metric not in PAIRED_ONLY or gate.margin < 1:
+        return ""
+    return f".margin: {gate.margin:g} is not a share below 1; use a value such as 0.05"
+
+
 def _is_in_target_unit(gate: Gate) -> bool:
     """Return whether the margin is in the unit of the target, rather than a share or ratio."""
     if gate.metric is not Metric.MEAN_ABSOLUTE_ERROR:
@@ -184,12 +200,38 @@ def _labels_are_needed(gate: Gate) -> str:
 
 
 def _labels_are_not_needed(gate: Gate) -> str:
-    if _counts_labels(gate) or gate.labels is None:
+    if gate.metric in TALLY_METRICS | COVERAGE_METRICS or gate.labels is None:
         return ""
     return (
         f".labels: a {gate.metric} gate with comparison {gate.comparison} does not use this field;"
         " remove it"
     )
+
+
+def _label_options_need_pairs(gate: Gate) -> str:
+    labels = gate.labels
+    if labels is None or gate.comparison is Comparison.PAIRED:
+        return ""
+    is_plain = labels.default is None and labels.assume_random is None
+    return "" if is_plain else f".{_LABEL_OPTIONS}"
+
+
+def _positive_is_supported(gate: Gate) -> str:
+    is_split = gate.metric is Metric.ACCURACY and gate.comparison is not Comparison.PAIRED
+    if gate.positive is None or gate.metric in {Metric.DETECTION, Metric.COST}:
+        return ""
+    return "" if is_split and not gate.by else f".{_POSITIVE}"
+
+
+def _error_is_not_needed(gate: Gate) -> str:
+    if gate.error is None or gate.metric is Metric.MEAN_ABSOLUTE_ERROR:
+        return ""
+    if gate.metric not in ERROR_METRICS:
+        return (
+            f".error: not supported for {gate.metric}; remove it, or set metric: MeanAbsoluteError"
+        )
+    has_unit = gate.error.margin_unit is not None
+    return f".error.marginUnit: not supported for {gate.metric}; remove it" if has_unit else ""
 
 
 def _only_for_metric(
@@ -216,7 +258,13 @@ _kpi_is_needed, _kpi_is_not_needed = _only_for_metric(Metric.BUSINESS_KPI, "kpi"
 _counters_are_needed, _counters_are_not_needed = _only_for_metric(
     Metric.COUNTERS, "counters", _COUNTERS
 )
-_, _error_is_not_needed = _only_for_metric(Metric.MEAN_ABSOLUTE_ERROR, "error", "{}")
+_COSTS = "{falsePositive: '1', falseNegative: '20'}"
+_costs_are_needed, _costs_are_not_needed = _only_for_metric(Metric.COST, "costs", _COSTS)
+_LABEL_OPTIONS = "labels: only Paired gates support default and assumeRandom; remove them"
+_POSITIVE = (
+    "positive: only supported for Detection, Cost, and Accuracy on split traffic without `by`;"
+    " remove it"
+)
 _, _threshold_is_not_needed = _only_for_metric(Metric.LATENCY_EXCEEDANCE, "threshold", "250ms")
 
 
@@ -312,6 +360,12 @@ def _max_burst_is_supported(gate: Gate) -> str:
     return f".maxBurst: not supported for {gate.metric}; remove it"
 
 
+def _confirm_bursts_is_supported(gate: Gate) -> str:
+    if gate.confirm_bursts is None or gate.metric in BURST_METRICS:
+        return ""
+    return f".confirmBursts: not supported for {gate.metric}; remove it"
+
+
 def _late_harm_is_supported(gate: Gate) -> str:
     if gate.detect_late_harm is None or gate.metric in LATE_HARM_METRICS:
         return ""
@@ -369,6 +423,13 @@ MARGIN = (
         _margin_is_a_loss,
     ),
     _build_rule(
+        "margin-is-a-share",
+        f"!(self.metric in {_cel_list(PAIRED_ONLY)}) || !has(self.margin)"
+        " || double(self.margin) < 1.0",
+        "margin: must be a share below 1 for this metric; use a value such as '0.05'",
+        _margin_is_a_share,
+    ),
+    _build_rule(
         "error-needs-a-margin",
         f"!{_IS_IN_TARGET_UNIT} || (has(self.margin) && double(self.margin) > 0.0)",
         "margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
@@ -401,6 +462,12 @@ MARGIN = (
         _max_burst_is_supported,
     ),
     _build_rule(
+        "confirm-bursts-is-supported",
+        f"!has(self.confirmBursts) || self.metric in {_cel_list(BURST_METRICS)}",
+        "confirmBursts: not supported for this metric; remove it",
+        _confirm_bursts_is_supported,
+    ),
+    _build_rule(
         "late-harm-is-supported",
         f"!has(self.detectLateHarm) || self.metric in {_cel_list(LATE_HARM_METRICS)}",
         "detectLateHarm: not supported for this metric; remove it",
@@ -416,10 +483,42 @@ FIELD = (
     ),
     _build_rule(
         "labels-are-not-needed",
-        f"{_COUNTS_LABELS} || !has(self.labels)",
-        f"labels: only {_name_all(COVERAGE_METRICS)}, and {_name_all(LABEL_METRICS)} gates that are"
-        " not Paired, use this field; remove it",
+        f"self.metric in {_cel_list(TALLY_METRICS | COVERAGE_METRICS)} || !has(self.labels)",
+        "labels: this metric does not use labels; remove it",
         _labels_are_not_needed,
+    ),
+    _build_rule(
+        "label-options-need-pairs",
+        f"!has(self.labels) || {cel_is_paired('self')}"
+        " || !(has(self.labels.default) || has(self.labels.assumeRandom))",
+        _LABEL_OPTIONS,
+        _label_options_need_pairs,
+    ),
+    _build_rule(
+        "positive-is-supported",
+        "!has(self.positive) || self.metric in ['Cost', 'Detection'] || (self.metric == 'Accuracy'"
+        f" && !{cel_is_paired('self')} && (!has(self.by) || self.by.size() == 0))",
+        _POSITIVE,
+        _positive_is_supported,
+    ),
+    _build_rule(
+        "costs-are-needed",
+        "self.metric != 'Cost' || has(self.costs)",
+        f"costs: missing; Cost requires it, for example {_COSTS}",
+        _costs_are_needed,
+    ),
+    _build_rule(
+        "costs-are-not-needed",
+        "self.metric == 'Cost' || !has(self.costs)",
+        "costs: only supported for Cost; remove it, or change the metric",
+        _costs_are_not_needed,
+    ),
+    _build_rule(
+        "costs-are-positive",
+        "double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0",
+        f"both costs must be greater than 0; use values such as {_COSTS}",
+        None,
+        at=f"{_GATE}.costs",
     ),
     _build_rule(
         "kpi-is-needed",
@@ -442,8 +541,10 @@ FIELD = (
     ),
     _build_rule(
         "error-is-not-needed",
-        "self.metric == 'MeanAbsoluteError' || !has(self.error)",
-        "error: only supported for MeanAbsoluteError; remove it, or change the metric",
+        "self.metric == 'MeanAbsoluteError' || !has(self.error)"
+        " || (self.metric == 'MeanSquaredError' && !has(self.error.marginUnit))",
+        "error: only supported for MeanAbsoluteError, and without marginUnit for MeanSquaredError;"
+        " remove it, or change the metric",
         _error_is_not_needed,
     ),
     _build_rule(

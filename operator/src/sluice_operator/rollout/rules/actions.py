@@ -8,8 +8,15 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Action, ActionVerb, Event, Observation, Revision
 
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_awaited_gates, find_objectives, find_unproven
+from sluice_operator.rollout.concerns import (
+    accept_concerns,
+    find_concerns,
+    find_open_gates,
+    format_concerns,
+)
+from sluice_operator.rollout.gates import find_blocking, find_objectives, find_unproven
 from sluice_operator.rollout.rules.attempts import start_attempt
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
@@ -22,7 +29,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
-from sluice_operator.rollout.status import PauseReason, Preview, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
 
 _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
 """After these pauses, Resume restarts the step's timer."""
@@ -128,9 +135,33 @@ def _pause(spec: Spec, status: Status, action: Action, seen: Observation) -> Rul
 def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
     if not _targets_candidate(status, action) or status.pause is None:
         return None
-    if status.pause.reason is PauseReason.STEP:
+    concerns = find_concerns(spec, status, Concern.SUSPECTED)
+    if status.pause.reason is PauseReason.STEP and not concerns:
         return advance(spec, status, seen.now, to=status.step + 1)
+    if status.pause.reason in CONCERN_PAUSES and concerns:
+        text = f"is not possible: run `sluice rollout accept {status.deployment}`, or abort"
+        why = Message("AcceptanceRequired", text)
+        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     return resume_rollout(status, seen, _format_cause(action))
+
+
+def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
+    if not (
+        _targets_candidate(status, action) or (status.follow_up and _targets_stable(status, action))
+    ):
+        return None
+    concerns = find_concerns(spec, status, Concern.SUSPECTED) or find_concerns(spec, status)
+    if status.follow_up and status.follow_up.overturned:
+        found = status.follow_up.overturned.partition(". To return")[0]
+        status = replace(status, follow_up=None)
+    elif concerns:
+        found = format_concerns(status, concerns)
+    else:
+        why = Message("NothingToAccept", "is not possible: no gate reports a trade-off")
+        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    cause = _format_cause(action)
+    message = Message("Accepted", f"{cause}; {found}", gates=tuple(concerns), detail=cause)
+    return with_event(accept_concerns(status, concerns), seen.now, "Accepted", message)
 
 
 def resume_rollout(status: Status, seen: Observation, message: str) -> RuleResult:
@@ -200,13 +231,14 @@ def _can_step(status: Status, action: Action) -> bool:
 def _add_cause(
     result: RuleResult, spec: Spec, status: Status, action: Action, seen: Observation
 ) -> RuleResult:
-    """Prepend an event with the user who advanced the rollout and the unproven gates."""
+    """Prepend an event with the user and the unproven gates. Advancing accepts their concerns."""
     left = find_unproven(status, (gate.name for gate in spec.gates))
     without = f" (although not proven safe: {', '.join(left)})" if left else ""
     cause = _format_cause(action)
     message = Message("SteppedByHand", cause + without, gates=left, detail=cause)
     stepped = with_event(status, seen.now, "SteppedByHand", message)
-    return replace(result, events=(*stepped.events, *result.events))
+    accepted = accept_concerns(result.status, find_concerns(spec, status, Concern.SUSPECTED))
+    return RuleResult(status=accepted, events=(*stepped.events, *result.events))
 
 
 def _abort(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
@@ -263,6 +295,7 @@ _HANDLERS: Mapping[ActionVerb, Callable[[Spec, Status, Action, Observation], Rul
             ActionVerb.ABORT: _abort,
             ActionVerb.RETRY: _retry,
             ActionVerb.UNDO: _undo,
+            ActionVerb.ACCEPT: _accept,
         }
     )
 )
@@ -296,8 +329,8 @@ def _is_pause_over(spec: Spec, status: Status) -> bool:
         case PauseReason.STABLE_AWAY:
             return not status.stable_away
         case PauseReason.INCONCLUSIVE:
-            return not find_unproven(status, find_awaited_gates(spec, status))
+            return not find_open_gates(spec, status)
         case PauseReason.UNPROVEN:
-            return not find_unproven(status, find_objectives(spec))
+            return not find_blocking(spec, status, find_objectives(spec), status.step + 1)
         case _:
             return False

@@ -8,6 +8,7 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation
 
 from sluice_operator.message import Message
+from sluice_operator.rollout.follow_up import start_follow_up
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.rules.result import (
@@ -54,6 +55,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         weight=0,
         mirror=0,
         going_back=False,
+        follow_up=start_follow_up(status, seen.now),
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(
             status, seen.now, Outcome.PROMOTED, cause, spec.revision_history_limit

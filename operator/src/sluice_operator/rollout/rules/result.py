@@ -7,6 +7,7 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Event
 
+from sluice_operator.rollout.losses import compute_losses
 from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback, Status
 
 
@@ -55,6 +56,7 @@ def start_rollback(status: Status, now: datetime, outcome: Outcome, cause: str) 
         mirror=0,
         pause=None,
         waiting=None,
+        follow_up=None,
         retreat=PendingRollback(outcome=outcome, cause=cause),
         unready_since=None,
         drift_since=None,
@@ -88,5 +90,6 @@ def add_to_history(
         cause=cause,
         peak_weight=status.peak_weight,
         ended_at=now,
+        losses=compute_losses(status, outcome),
     )
     return (*status.history, attempt)[-limit:]

@@ -11,7 +11,13 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, ServingStatus
 
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_objectives, find_unproven, format_unproven
+from sluice_operator.rollout.concerns import find_open_gates
+from sluice_operator.rollout.gates import (
+    find_blocking,
+    find_objectives,
+    find_time_limit,
+    format_unproven,
+)
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
     RuleResult,
@@ -38,7 +44,7 @@ def advance(
     """Enter step `to`, or start the promotion if no step is left."""
     steps = spec.strategy.plan
     weight = 100 if to >= len(steps) else steps[to].set_weight or status.weight
-    missing = find_unproven(status, find_objectives(spec))
+    missing = find_blocking(spec, status, find_objectives(spec), to)
     if missing and weight > spec.strategy.max_weight_before_objectives and not by_hand:
         text = (
             f"Cannot shift {weight}% of the traffic until these Objective gates are proven safe:"
@@ -195,7 +201,7 @@ def _run_pause(spec: Spec, status: Status, step: Step, now: datetime) -> RuleRes
 def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
     analysis = step.analysis
     assert analysis is not None
-    missing = find_unproven(status, analysis.gates)
+    missing = find_open_gates(spec, status)
     spent = status.time_in_step(now)
     if not missing and spent >= analysis.min_duration:
         return _finish_step(spec, status, step, now)
@@ -206,7 +212,7 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
             " for the step's minDuration"
         )
         return stay(status, Message("WaitingForMinDuration", text, seconds=left.total_seconds()))
-    gates, limit = format_unproven(status, missing), analysis.max_duration
+    gates, limit = format_unproven(status, missing), find_time_limit(spec, analysis)
     if spent < limit:
         left = limit - spent
         text = f"Waiting for a verdict from {gates}; {format_time_left(left)} left"
@@ -214,7 +220,8 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         return stay(status, message)
     text = f"No verdict within {format_duration(limit)} from {gates}"
     message = Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
-    match analysis.on_inconclusive:
+    is_awaited = not set(missing).isdisjoint(analysis.gates)
+    match analysis.on_inconclusive if is_awaited else OnInconclusive.PAUSE:
         case OnInconclusive.PAUSE:
             return pause_rollout(status, now, PauseReason.INCONCLUSIVE, message)
         case OnInconclusive.ROLLBACK:

@@ -1,0 +1,71 @@
+"""The values that gates on paired predictions exchange with their evidence source."""
+
+import operator
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Annotated
+
+from pydantic import Field
+
+Cohorts = Mapping[int, tuple[float, ...]]
+"""Sums by cohort. A cohort holds the pairs that were predicted in one period."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelObjective:
+    """What a model is for, as far as rollouts need it. See `sluice_package.objective`."""
+
+    goal: str
+    """`detect`, `classify`, `score` or `amount`."""
+    positive: str | None = None
+    costs: tuple[float, float] | None = None
+    """The costs of a false positive and of a false negative."""
+    has_probabilities: bool = False
+    """Whether both revisions are binary classifiers that record a probability."""
+    loss: str | None = None
+    error_cap: float | None = None
+    has_total: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TallyQuery:
+    """How pairs become sums. After a change, the source counts the attempt's pairs again."""
+
+    is_numeric: bool = False
+    """Whether the models predict numbers instead of classes."""
+    is_multiclass: bool = False
+    positive: str | None = None
+    costs: tuple[float, float] | None = None
+    error_cap: float | None = None
+    default_label: str | None = None
+    matches_flags: bool = False
+    """Whether stable's scores are cut so that it flags as many rows as the candidate."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tally:
+    """Sums over pairs, by the time of their prediction. `judge.pairs.table` defines the columns.
+
+    In a window they are changes, which a corrected label can make negative. Times are in seconds
+    since the first pair.
+    """
+
+    since: int = 0
+    """The ledger's position when the attempt began."""
+    now: int = 0
+    newest: int = 0
+    """The time of the latest pair, which determines the length of a cohort."""
+    correction_delay: int = 0
+    """The longest time from a prediction to a correction of its label."""
+    cohorts: Cohorts = field(default_factory=dict)
+    groups: Annotated[Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)] = field(
+        default_factory=dict
+    )
+    """Sums by column and segment, or by class, in longer cohorts."""
+    is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """See `TallyQuery` for both."""
+    is_recount: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether these sums replace all earlier ones."""
+    is_partial: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether the source has further changes, so that the sums cannot be judged yet."""

@@ -1,0 +1,91 @@
+"""Reads the ledger's pair log for the gates that are judged on a tally."""
+
+from collections.abc import Sequence
+from datetime import timedelta
+from functools import lru_cache
+
+import numpy as np
+from sluice_core.api.scalars import format_duration
+from sluice_core.errors import SpecError
+from sluice_core.types import GateQuery, Window
+from sluice_ledger.interface import Ledger
+from sluice_ledger.pair_log import PairLogPage
+from sluice_ledger.queries import PairLogQuery
+from sluice_ledger.score import parse_score
+from sluice_ledger.ticks import TICK_SECONDS
+
+from sluice_operator.judge.pairs.reader import MAX_PAGES, read_window
+from sluice_operator.judge.pairs.rows import PairPage, Values
+
+
+class PairLog:
+    """The pair log in one pass. Gates at the same position share its pages."""
+
+    def __init__(self) -> None:
+        self._fetch = lru_cache(MAX_PAGES)(_fetch_page)
+
+    def read(self, ledger: Ledger, name: str, question: GateQuery) -> Window:
+        """Return the window of one gate.
+
+        Raises:
+            SpecError: The gate does not fit the models or the ledger's retention period.
+        """
+        assert question.tally
+        is_numeric = question.tally.is_numeric
+
+        def read_page(cursor: int, since: int) -> PairPage:
+            query = PairLogQuery(
+                deployment=name,
+                stable=question.stable,
+                candidate=question.candidate,
+                cursor=cursor,
+                since=since,
+                columns=question.by,
+            )
+            page, retention = self._fetch(ledger, query, is_numeric)
+            _check_retention(question.maturity, retention)
+            return page
+
+        return read_window(read_page, ledger.last_arrival(), question)
+
+
+def _fetch_page(
+    ledger: Ledger, query: PairLogQuery, is_numeric: bool
+) -> tuple[PairPage, float | None]:
+    found = ledger.query(query)
+    return _to_arrays(found, is_numeric), found.retention_seconds
+
+
+def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:
+    convert = _to_numbers if is_numeric else _to_texts
+    return PairPage(
+        cursor=page.cursor,
+        has_more=page.has_more,
+        now=page.tick * TICK_SECONDS,
+        times=np.array(page.ticks, dtype=np.intp) * TICK_SECONDS,
+        delays=np.array(page.delays, dtype=np.intp) * TICK_SECONDS,
+        is_new=np.array(page.is_new, dtype=bool),
+        predictions=np.stack((convert(page.stable), convert(page.candidate))),
+        confidences=np.array((page.stable_confidences, page.candidate_confidences), dtype=float),
+        previous_labels=convert(page.previous_labels),
+        labels=convert(page.labels),
+        segments={column: _to_texts(names) for column, names in page.segments.items()},
+    )
+
+
+def _to_numbers(texts: Sequence[str | None]) -> Values:
+    return np.array(list(map(parse_score, texts)), dtype=float)
+
+
+def _to_texts(texts: Sequence[str | None]) -> Values:
+    return np.array([one or "" for one in texts], dtype=object)
+
+
+def _check_retention(maturity: timedelta | None, seconds: float | None) -> None:
+    if maturity and seconds and maturity > (kept := timedelta(seconds=seconds)):
+        raise SpecError(
+            f"labels.maturity is {format_duration(maturity)}, but the ledger deletes predictions"
+            f" after {format_duration(kept)}, so late labels would be lost; raise its retention"
+            f" period to at least {maturity.days + 1} days",
+            code="MaturityAboveRetention",
+        )

@@ -1,0 +1,53 @@
+"""The state of a gate that is judged on a tally of paired predictions."""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from sluice_core.tally import Tally
+
+MAX_GROUPS = 128
+"""Classes that are judged separately. Each gets the same part of alpha."""
+
+
+class Concern(StrEnum):
+    """A finding that stops a rollout without a rollback, until it is resolved or accepted."""
+
+    HARM = "Harm"
+    """A gate with `onHarm: Pause` has proven harm."""
+    FLAGS_MOVED = "FlagsMoved"
+    """The candidate trades recall against precision."""
+    TOTAL_MOVED = "TotalMoved"
+    CUMULATIVE_LOSS = "CumulativeLoss"
+    """The candidate and earlier promotions together lose more than the margin."""
+    WITHDRAWN = "Withdrawn"
+    """Later or corrected labels have removed the proof of safety."""
+    SUSPECTED = "Suspected"
+    """The results point to harm or a trade-off, but do not prove it yet."""
+
+
+class LabelProblem(StrEnum):
+    """Why a gate cannot use some of its labels."""
+
+    IMMATURE = "ImmatureLabels"
+    PROVISIONAL = "ProvisionalLabels"
+    ONE_OUTCOME = "OneOutcome"
+    SELECTIVE = "SelectiveLabels"
+    UNEVEN_DELAYS = "UnevenDelays"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PairEvidence:
+    """The sums of the attempt, and what their latest evaluation found."""
+
+    tally: Tally = field(default_factory=Tally)
+    problem: LabelProblem | None = None
+    concern: Concern | None = None
+    was_selective: bool = False
+    """Whether the labels have ever been found to be selective or provisional."""
+    corrections: int = 0
+    proven_samples: int = 0
+    """The samples with which the gate last became Safe."""
+    loss: float = 0.0
+    """The candidate's estimated loss against stable, in the unit of the margin."""
+    earlier_loss: float = 0.0
+    """What the promotions that led to stable have lost, in the same unit."""

@@ -1,0 +1,165 @@
+"""Metrics that are the mean of a loss per row."""
+
+import numpy as np
+from sluice_core.api.gate import Gate
+from sluice_core.text import format_count
+from typing_extensions import override
+
+from sluice_operator.judge.e_values import BoolArray, FloatArray
+from sluice_operator.judge.error_gain import Gain
+from sluice_operator.judge.evidence import Effect
+from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.pairs.measure import Measure, Sample
+from sluice_operator.judge.pairs.rows import PairRows, Values
+from sluice_operator.judge.pairs.wealth import bet_on_errors
+
+SMALLEST_PROBABILITY = 0.001
+_OUTLIER_FACTOR = 100.0
+"""Without a cap, a label is an outlier at this multiple of the largest early prediction."""
+_WIDEST = 3.0
+"""No error counts as more than this multiple of the cap."""
+_NO_SCALE = 1e4
+
+
+def find_outlier_limit(rows: PairRows) -> float:
+    """Return a limit beyond which one value would erase the digits of all others in a sum."""
+    return _OUTLIER_FACTOR * (float(np.abs(rows.reference.knots).max()) or _NO_SCALE)
+
+
+def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> FloatArray:
+    """Return absolute errors, with each label moved to within `cap` of the nearer prediction.
+
+    Unlike clipping the errors, this keeps the better model ahead if both are far from the label.
+    A prediction that is not a finite number has the largest error.
+    """
+    cap = cap or find_outlier_limit(rows)
+    near = np.clip(labels, rows.scores.min(axis=0) - cap, rows.scores.max(axis=0) + cap)
+    errors: FloatArray = np.fmin(np.abs(rows.page.predictions - near), _WIDEST * cap)
+    return errors
+
+
+class Accuracy(Measure):
+    """A wrong class loses 1. The margin is a difference."""
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> BoolArray:
+        return np.asarray(rows.page.predictions != labels)
+
+    @override
+    def bet(self, test: GateHypotheses, moments: FloatArray, gain: Gain) -> FloatArray:
+        return bet_on_errors(moments, gain)
+
+    @override
+    def build_gain(self, test: GateHypotheses, sample: Sample, limit: float) -> Gain:
+        return Gain(1.0, -1.0, limit)
+
+
+class Cost(Measure):
+    """A false positive or false negative loses its cost."""
+
+    needs_positive = True
+
+    @override
+    def find_highest(self, gate: Gate) -> float:
+        assert gate.costs
+        return max(gate.costs.false_positive, gate.costs.false_negative)
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        assert rows.query.costs
+        false_positive, false_negative = rows.query.costs
+        return np.where(
+            rows.mark(labels), false_negative * ~rows.flags, false_positive * rows.flags
+        )
+
+
+class BrierScore(Measure):
+    """The squared error of the probability."""
+
+    highest = 1.0
+    needs_positive = True
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return np.square(rows.probabilities - rows.mark(labels))
+
+
+class LogLoss(Measure):
+    """The negative logarithm of the probability of the true class."""
+
+    highest = 6.908  # the loss at `SMALLEST_PROBABILITY`, rounded up
+    needs_positive = True
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        given = np.where(rows.mark(labels), rows.probabilities, 1.0 - rows.probabilities)
+        losses: FloatArray = -np.log(given.clip(SMALLEST_PROBABILITY, 1 - SMALLEST_PROBABILITY))
+        return losses
+
+
+class AbsoluteError(Measure):
+    """The absolute error, up to `error.highest`."""
+
+    is_numeric = True
+
+    @override
+    def find_highest(self, gate: Gate) -> float | None:
+        return gate.error.highest if gate.error else None
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        if rows.query.error_cap is None:
+            return compute_errors(rows, labels)
+        errors: FloatArray = np.fmin(np.abs(rows.page.predictions - labels), rows.query.error_cap)
+        return errors
+
+
+class SquaredError(Measure):
+    """The squared error, with outlying labels clipped."""
+
+    is_numeric = True
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return np.square(compute_errors(rows, labels, rows.query.error_cap))
+
+
+class Ranking(Measure):
+    """A positive row loses the share of all rows that outrank it.
+
+    The mean of that share is `1/2 - (AUC - 1/2) (1 - prevalence)`. Ranks come from the reference,
+    and their mean over all pairs takes the place of 1/2, which cancels most of its sampling error.
+    """
+
+    highest = 1.0
+    needs_positive = only_positives = True
+
+    @override
+    def compute_values(self, rows: PairRows) -> FloatArray:
+        return 1.0 - np.stack([rows.rank(model) for model, _ in enumerate(rows.probabilities)])
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return self.compute_values(rows)
+
+    @override
+    def build_gain(self, test: GateHypotheses, sample: Sample, limit: float) -> Gain:
+        count, stable, candidate = sample.values[:3].tolist()
+        offset = (candidate - stable) / max(count, 1.0)
+        return Gain(1.0, -1.0, offset + limit * _compute_negative_share(sample))
+
+    @override
+    def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
+        return Effect(est=-self.estimate_loss(test, sample))
+
+    @override
+    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+        losses, values = sample.losses, sample.values
+        leads = values[1:3] / values[0] - losses[1:3] / losses[0]
+        stable, candidate = np.clip(0.5 + leads / _compute_negative_share(sample), 0, 1)
+        positives = format_count(round(losses[0]), "positive")
+        return f"ROC AUC: candidate about {candidate:.3f} vs stable {stable:.3f} on {positives}"
+
+
+def _compute_negative_share(sample: Sample) -> float:
+    return 1.0 - float(sample.losses[0]) / (sample.rows + 1.0)

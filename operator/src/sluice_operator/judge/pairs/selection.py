@@ -1,0 +1,139 @@
+"""Chooses the cohorts whose labels can judge a model, and finds out why the others cannot.
+
+Labels are selective if the share of labelled rows depends on the predictions. Each stratum of the
+predictions is compared with the other rows of the same cohort, so that drift and a common delay do
+not look like selection.
+
+Source: Mantel, Haenszel 1959 for the statistic; Bennett 1962 for its exponential bound.
+"""
+
+from math import log
+from typing import NamedTuple
+
+import numpy as np
+from sluice_core.tally import Tally
+
+from sluice_operator.judge.e_values import BoolArray, FloatArray, log_e_value
+from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.pair_evidence import LabelProblem
+from sluice_operator.judge.pairs import table
+from sluice_operator.judge.pairs.rows import FLAGGED_LEVEL
+
+MIN_OUTCOMES = 5
+"""Labels of each outcome without which a sample proves nothing."""
+_MIN_PER_SIDE = 10
+"""If only positives are reported: how many stable must have flagged, and how many missed."""
+_SUSPECTED, _DETECTED = log(5.0), log(200.0)
+"""Log e-values of selection at which a verdict waits, and at which the status reports it."""
+_TOLERATED_LOG_ODDS = 0.2
+_TILTS: FloatArray = np.array([0.03, 0.1, 0.25, 0.5, 1.0, 2.0])
+_NEGLIGIBLE = 0.02
+"""Missing labels are ignored up to this share of the rarer outcome's labels."""
+_PROVISIONAL = 0.1
+"""Labels are provisional once the corrections reach this share of the rarer outcome's labels."""
+_SILENT = 10.0
+"""With a default, a cohort without any label is left out if it should have had this many."""
+_DELAY_RATIO, _DELAY_SLACK_SECONDS = 2.0, 60.0
+
+
+class Selection(NamedTuple):
+    """Which cohorts can be used, as masks."""
+
+    usable: BoolArray
+    """Their labels represent all rows, or all positive rows."""
+    bounded: BoolArray
+    """Their labels are final but selective, so that missing ones must count as the worst case."""
+    problem: LabelProblem | None = None
+    """Why some labels cannot be used."""
+
+
+def select_cohorts(
+    test: GateHypotheses, tally: Tally, sums: FloatArray, *, only_positives: bool
+) -> Selection:
+    """Return the cohorts that a gate may use, given the tally's sums as a matrix."""
+    mature, waiting = _find_mature(test, tally, sums)
+    sums, none = sums * mature[:, None], np.zeros_like(mature)
+    total = sums.sum(axis=0)
+    if not total[table.LABELLED]:
+        return Selection(none, none, waiting)
+    has_outcomes = _count_rarer(tally, total) >= MIN_OUTCOMES
+    log_selective = 0.0 if test.assumes_random_labels else _log_selective(sums)
+    if has_outcomes and log_selective < _SUSPECTED:
+        return Selection(mature, none, waiting)
+    problem = LabelProblem.SELECTIVE if log_selective >= _DETECTED else waiting
+    missing = sums[:, table.PAIRS] - sums[:, table.LABELLED]
+    complete = mature & (missing.cumsum() <= _NEGLIGIBLE * _count_rarer(tally, sums.cumsum(axis=0)))
+    complete = np.logical_or.accumulate(complete[::-1])[::-1] & mature
+    if only_positives and (found := _select_positives(test, sums, complete)):
+        return found
+    if not has_outcomes:
+        return Selection(none, none, waiting or LabelProblem.ONE_OUTCOME)
+    is_varied = _count_rarer(tally, sums[complete].sum(axis=0)) >= MIN_OUTCOMES
+    return Selection(complete if is_varied else none, mature, problem)
+
+
+def are_selective(test: GateHypotheses, sums: FloatArray) -> bool:
+    """Return whether the labels of all cohorts together are found to be selective."""
+    return not test.assumes_random_labels and _log_selective(sums) >= _DETECTED
+
+
+def _count_rarer(tally: Tally, sums: FloatArray) -> FloatArray:
+    marked = sums[..., table.MARKED]
+    return marked if tally.is_numeric else np.minimum(marked, sums[..., table.LABELLED] - marked)
+
+
+def _find_mature(
+    test: GateHypotheses, tally: Tally, sums: FloatArray
+) -> tuple[BoolArray, LabelProblem | None]:
+    """Return the cohorts whose labels are final. Without a maturity, corrections imply one."""
+    total, maturity, problem = sums.sum(axis=0), test.maturity, LabelProblem.IMMATURE
+    corrections = max(MIN_OUTCOMES, _PROVISIONAL * float(_count_rarer(tally, total)))
+    if not maturity and total[table.CORRECTED] >= corrections:
+        maturity, problem = tally.correction_delay, LabelProblem.PROVISIONAL
+    ends = table.find_cohort_length(tally.newest) * np.arange(1, len(sums) + 1)
+    ages = tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
+    mature = (ages >= maturity) | (not maturity)
+    pairs, received = sums[:, table.PAIRS] * mature, sums[:, table.RECEIVED] * mature
+    is_silent = (received == 0) & (pairs * received.sum() > _SILENT * pairs.sum())
+    has_defaults = sums[:, table.LABELLED] > 0
+    is_waiting = sums[~mature, table.PAIRS].any()
+    return mature & ~(is_silent & has_defaults), problem if is_waiting else None
+
+
+def _log_selective(sums: FloatArray) -> float:
+    """Return the log e-value against "labels do not depend on the predictions"."""
+    pairs = np.maximum(sums[:, [table.PAIRS]], 1.0)
+    coverage, strata = sums[:, [table.LABELLED]] / pairs, sums[:, table.STRATA]
+    excess = (sums[:, table.LABELLED_STRATA] - coverage * strata).sum(axis=0)
+    spread = coverage * (1 - coverage) * strata * (pairs - strata) / np.maximum(pairs - 1, 1.0)
+    cost = _TOLERATED_LOG_ODDS * _TILTS + np.expm1(_TILTS) - _TILTS
+    logs = np.abs(excess)[:, None] * _TILTS - spread.sum(axis=0)[:, None] * cost
+    return float(log_e_value(logs.reshape(1, -1))[0]) - log(2)
+
+
+def _select_positives(
+    test: GateHypotheses, sums: FloatArray, complete: BoolArray
+) -> Selection | None:
+    """Add the cohorts in which, of the rows that stable did not flag, only positives have labels.
+
+    Recall needs no other labels, provided that positives are reported whether or not stable flagged
+    them. Return None if the counts contradict that.
+    """
+    flagged, labelled_flagged = (
+        sums[:, part][:, FLAGGED_LEVEL] for part in (table.STRATA, table.LABELLED_STRATA)
+    )
+    missed = sums[:, table.MARKED] - sums[:, table.MARKED_FLAGGED]
+    negatives = sums[:, table.LABELLED] - labelled_flagged - missed
+    reported = (negatives <= _PROVISIONAL * missed) & (sums[:, table.PAIRS] > 0) & ~complete
+    total, flags = sums[reported].sum(axis=0), flagged[reported].sum()
+    sides = np.array((total[table.MARKED_FLAGGED], missed[reported].sum()))
+    has_caught = sides[0] >= _MIN_PER_SIDE or flags < _NEGLIGIBLE * sides[1]
+    is_starved = (sides[0] + 1) * total[table.PAIRS] < flags * sides.sum()
+    if not has_caught or sides[1] < _MIN_PER_SIDE or is_starved:
+        return None
+    delay = total[table.DELAY_FLAGGED]
+    delays = np.array((delay, total[table.DELAY] - delay)) / np.maximum(sides, 1.0)
+    is_uneven = sides[0] and delays.max() > _DELAY_RATIO * delays.min() + _DELAY_SLACK_SECONDS
+    if is_uneven and not test.maturity:
+        return Selection(complete, np.zeros_like(complete), LabelProblem.UNEVEN_DELAYS)
+    return Selection(complete | reported, np.zeros_like(complete))

@@ -1,0 +1,81 @@
+"""Findings that stop a rollout without a rollback: trade-offs, suspicions and withdrawn proofs."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.types import Verdict
+
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.verdict import summarize
+from sluice_operator.message import Message
+from sluice_operator.rollout.gates import find_awaited_gates, find_blocking, find_enforced_gates
+from sluice_operator.rollout.status import GateState, Status
+
+_FINDINGS = {
+    Concern.HARM: "proved that the candidate is worse by its metric",
+    Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
+    Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
+    Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
+    Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
+    Concern.SUSPECTED: "suspects harm or a trade-off, and needs more labels",
+}
+Concerns = Mapping[str, Concern]
+"""Concerns by the name of their gate."""
+
+
+def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
+    """Return the concern of one gate, whether or not it is accepted."""
+    if state is None:
+        return None
+    if state.evidence.verdict is Verdict.HARM and gate.on_harm is OnHarm.PAUSE:
+        return Concern.HARM
+    return state.evidence.paired.concern if state.evidence.paired else None
+
+
+def find_concerns(spec: Spec, status: Status, *ignored: Concern) -> Concerns:
+    """Return the concerns of the enforced gates that no user has accepted."""
+    return {
+        gate.name: concern
+        for gate in find_enforced_gates(spec)
+        if (concern := get_concern(gate, status.gates.get(gate.name)))
+        and concern not in ignored
+        and not status.has_accepted(gate.name, concern)
+    }
+
+
+def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
+    """Return the gates that the current analysis still waits for.
+
+    A shadow also waits for any gate that suspects harm, because it gets no pairs afterwards.
+    """
+    blocking = find_blocking(spec, status, find_awaited_gates(spec, status), status.step + 1)
+    return tuple(
+        dict.fromkeys((*blocking, *(find_concerns(spec, status) if status.mirror else ())))
+    )
+
+
+def accept_concerns(status: Status, concerns: Concerns) -> Status:
+    """Return the status in which these concerns no longer stop the attempt."""
+    names = tuple(f"{gate}/{concern}" for gate, concern in concerns.items())
+    return replace(status, accepted=(*status.accepted, *names))
+
+
+def format_concerns(status: Status, concerns: Concerns) -> Message:
+    """Describe each concern with the figures of both models."""
+    text = "; ".join(
+        f"gate {name} {_FINDINGS[concern]} ({_format_figures(status.gates[name], concern)})"
+        for name, concern in concerns.items()
+    )
+    return Message("Concerns", text, gates=tuple(concerns), concerns=tuple(concerns.values()))
+
+
+def _format_figures(state: GateState, concern: Concern) -> str:
+    figures, paired = summarize(state.test, state.evidence), state.evidence.paired
+    if paired and concern is Concern.CUMULATIVE_LOSS:
+        return (
+            f"{paired.earlier_loss:.3g} before and {paired.loss:.3g} now, margin"
+            f" {state.test.margin:g}; {figures}"
+        )
+    return figures

@@ -1,0 +1,57 @@
+"""Chooses the objective by which a candidate is judged. A candidate cannot change it alone."""
+
+from collections.abc import Iterator
+
+from sluice_core.api.compatibility import Compatibility
+from sluice_core.tally import ModelObjective
+
+from sluice_operator.rollout.interface_changes import Change
+from sluice_operator.rollout.model_interface import ModelInterface, ObjectiveInterface
+
+DETECT, CLASSIFY, SCORE, AMOUNT = "detect", "classify", "score", "amount"
+
+
+def find_objective_changes(stable: ModelInterface, candidate: ModelInterface) -> Iterator[Change]:
+    """Yield how the objectives differ. Between two inferred ones, this needs no acceptance."""
+    old, new = stable.objective, candidate.objective
+    if old is None or new is None or bool(stable.classes) != bool(candidate.classes):
+        return
+    is_breaking = old.is_declared or new.is_declared
+    if old.goal != new.goal:
+        detail = f"its objective changed from {old.goal} to {new.goal}"
+        yield Change(f"objective/{new.goal}", detail, is_breaking)
+    elif old.loss != new.loss:
+        detail = f"it minimizes the {new.loss} instead of the {old.loss} error"
+        yield Change(f"objective/{new.loss}", detail, is_breaking)
+    elif old.goal == DETECT and old.positive != new.positive and new.positive in stable.classes:
+        detail = f"it detects the class {new.positive!r} instead of {old.positive!r}"
+        yield Change("objective/positive", detail)
+    if old.costs != new.costs:
+        yield Change("objective/costs", "the costs of its errors changed")
+
+
+def choose_objective(
+    stable: ModelInterface, candidate: ModelInterface, given: Compatibility
+) -> ModelObjective | None:
+    """Return stable's objective, or the candidate's if it is accepted or the only known one."""
+    old, new = stable.objective, candidate.objective
+    changes = [one.name for one in find_objective_changes(stable, candidate)]
+    chosen = new if old is None or (changes and all(map(given.accepts, changes))) else old
+    if chosen is None:
+        return None
+    has_probabilities = all(one.has_probabilities and one.positive for one in (old, new) if one)
+    return convert_objective(chosen.model_copy(update={"has_probabilities": has_probabilities}))
+
+
+def convert_objective(given: ObjectiveInterface) -> ModelObjective:
+    """Return a published objective as the rollout rules read it."""
+    costs = given.costs
+    return ModelObjective(
+        goal=given.goal,
+        positive=given.positive,
+        costs=(costs.false_positive, costs.false_negative) if costs else None,
+        has_probabilities=given.has_probabilities and given.positive is not None,
+        loss=given.loss,
+        error_cap=given.error_cap,
+        has_total=given.has_total,
+    )

@@ -1,0 +1,69 @@
+"""The rule that holds a candidate while a gate has a concern that no user has accepted."""
+
+from dataclasses import replace
+
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Observation
+
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.message import Message
+from sluice_operator.rollout.concerns import (
+    Concerns,
+    find_concerns,
+    find_open_gates,
+    format_concerns,
+)
+from sluice_operator.rollout.gates import find_awaited_gates
+from sluice_operator.rollout.rules.actions import resume_rollout
+from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
+from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
+
+_REPLACED_PAUSES = frozenset({None, PauseReason.INCONCLUSIVE, PauseReason.UNPROVEN})
+
+
+def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
+    """A trade-off or a withdrawn Safe verdict pauses the rollout until it is gone or accepted."""
+    reason = status.pause.reason if status.pause else None
+    is_running = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
+    if not is_running or reason not in _REPLACED_PAUSES | CONCERN_PAUSES:
+        return None
+    concerns = _find_pausing(spec, status, seen)
+    if not concerns:
+        if reason not in CONCERN_PAUSES or _is_catching_up(status):
+            return None
+        resolved = Message("ConcernsResolved", "Resumed, because no gate has a concern any longer")
+        return resume_rollout(status, seen, resolved)
+    is_withdrawn = Concern.WITHDRAWN in concerns.values()
+    wanted = PauseReason.OVERTURNED if is_withdrawn else PauseReason.TRADE_OFF
+    found, name = format_concerns(status, concerns), status.deployment
+    text = (
+        f"Paused, because {found}. Run `sluice rollout accept {name}` to continue with this"
+        f" candidate, or `sluice rollout abort {name}`"
+    )
+    message = Message(wanted.value, text, detail=found)
+    if status.pause is None or reason is not wanted:
+        return pause_rollout(status, seen.now, wanted, message)
+    if any(f"gate {gate} " not in status.pause.message for gate in concerns):
+        status = replace(status, pause=replace(status.pause, message=message))
+    return stay(status, message)
+
+
+def _find_pausing(spec: Spec, status: Status, seen: Observation) -> Concerns:
+    """Return the concerns that pause. Labels may justify a moved total while the shadow runs."""
+    concerns = find_concerns(spec, status, Concern.SUSPECTED)
+    awaited = find_awaited_gates(spec, status)
+    if set(concerns.values()) != {Concern.TOTAL_MOVED} or status.pause or not status.mirror:
+        return concerns
+    analysis = spec.strategy.plan[status.step].analysis if awaited else None
+    is_early = analysis is not None and status.time_in_step(seen.now) < analysis.min_duration
+    return {} if is_early or set(find_open_gates(spec, status)) - concerns.keys() else concerns
+
+
+def _is_catching_up(status: Status) -> bool:
+    """Return whether the evidence may be older than the pause, as it is after a restart."""
+    return any(
+        state.error or paired.tally.is_partial
+        for state in status.gates.values()
+        if (paired := state.evidence.paired)
+    )

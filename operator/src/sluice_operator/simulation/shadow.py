@@ -1,0 +1,90 @@
+"""Runs a rollout through the real rules, with Paired gates that judge given rows."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.tally import ModelObjective
+from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Window
+
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
+from sluice_operator.rollout.objective import AMOUNT
+from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
+from sluice_operator.rollout.status import Status
+from sluice_operator.simulation.behaviour import Behaviour
+from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.world import World
+
+_READY_AT_ONCE = Behaviour(startup=timedelta(0))
+
+
+class ShadowRollout:
+    """One deployment whose candidates are given as rows. Only gates on a tally get data."""
+
+    def __init__(self, spec: Spec, objective: ModelObjective) -> None:
+        """Deploy the spec's model as stable."""
+        self.spec = spec
+        self.memory = Memory(status=Status(deployment="model"))
+        self.passes: list[Reconciliation] = []
+        self.seconds = 0
+        """The time since the latest candidate started."""
+        self._world = World()
+        self._log: SimulatedPairLog | None = None
+        task = REGRESSION if objective.goal == AMOUNT else CLASSIFICATION
+        self.comparison = ModelComparison(task=task, objective=objective)
+        self._clients = replace(
+            self._world.clients,
+            evidence=self,
+            compare_models=lambda *_: self.comparison,
+            builtin_metrics=frozenset(TALLY_METRICS),
+        )
+        self._settle()
+
+    @property
+    def status(self) -> Status:
+        """The current status."""
+        return self.memory.status
+
+    def start(self, pairs: SimulatedPairs) -> None:
+        """Start the rollout of a new candidate."""
+        model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
+        self.spec = self.spec.model_copy(update={"model": model})
+        self._log, self.seconds = None, 0
+        self._pass()  # the previous follow-up must not read the new rows
+        self._log = SimulatedPairLog(pairs)
+        self._settle()
+
+    def advance(self, seconds: int) -> None:
+        """Let time pass, and then reconcile until nothing changes."""
+        if self._log and not self.status.mirror:
+            self._log.stop(self.seconds)
+        self.seconds += seconds
+        self._world.now += timedelta(seconds=seconds)
+        self._settle()
+
+    def act(self, verb: ActionVerb) -> None:
+        """Execute a user's action on the judged revision."""
+        revision = self.status.evidence_revision
+        assert revision is not None
+        self._pass(Action(id=f"{len(self.passes):09}", verb=verb, revision=revision.name))
+        self._settle()
+
+    def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
+        """See `EvidenceSource.windows`."""
+        log = self._log
+        return tuple(log.window(one, self.seconds) for one in questions if log and one.tally)
+
+    def format_query(self, question: GateQuery) -> str:
+        """Return "", because there is no query language."""
+        return ""
+
+    def _settle(self) -> None:
+        while self._pass().decision.requeue_after == timedelta(0) or self.status.drift_since:
+            pass
+
+    def _pass(self, *actions: Action) -> Reconciliation:
+        self._world.behaviours[self.spec.model.uri] = _READY_AT_ONCE
+        desired = DesiredState(spec=self.spec, actions=actions)
+        self.passes.append(reconcile(desired, self.memory, self._clients))
+        return self.passes[-1]
