@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import DEFAULT_WORKSPACE, Target
 
+from sluice_cli.commands.rollout_plan import plan
 from sluice_cli.options import (
     Output,
     OutputOption,
@@ -63,17 +64,7 @@ def init(
     typer.echo(write_deployment(target, name, file, workspace, has_labels=not no_labels))
 
 
-@app.command()
-@with_target_excluding()
-def plan(
-    target: Target,
-    file: Annotated[Path, typer.Option("--file", "-f", help="a ModelDeployment")],
-    output: OutputOption = Output.TEXT,
-) -> None:
-    """Show the steps and gates of a ModelDeployment file, with each gate's error probabilities."""
-    from sluice_cli.plan import show_plans
-
-    show_plans(file, target, output)
+app.command()(plan)
 
 
 @app.command("list")
