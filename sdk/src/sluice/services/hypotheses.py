@@ -1,6 +1,6 @@
 """States in plain words what a gate tests. Harm and safety have different limits."""
 
-from sluice_core.api.metric import METRICS
+from sluice_core.api.metric import METRICS, PAIRED_ONLY
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
@@ -9,10 +9,18 @@ from sluice_operator.rollout.gates import build_hypotheses
 ANY_AMOUNT = " (even slightly)"
 """Qualifies a hypothesis of harm that has no tolerance."""
 _EXAMPLE_SHARES = (0.5, 0.1)
+_HALF, _LEAST_FLAG_MARGIN = 0.5, 0.05
+"""Source: the limits of `judge.pairs.recall.Detection`."""
 
 
 def describe_harm(gate: Gate) -> str:
     """Return what a Harm verdict proves, as the predicate of a sentence about the candidate."""
+    if gate.metric is Metric.DETECTION:
+        return _describe_detection_harm(gate)
+    if gate.metric is Metric.PREDICTED_TOTAL:
+        return describe_trade_off(gate)
+    if gate.metric in PAIRED_ONLY:
+        return _describe(gate, "more", build_hypotheses(gate).tolerance)
     if gate.comparison is Comparison.ABSOLUTE or gate.metric is Metric.PREDICTION_SHIFT:
         limit = None if gate.metric is Metric.SAMPLE_RATIO else gate.margin
     else:
@@ -22,9 +30,45 @@ def describe_harm(gate: Gate) -> str:
 
 def describe_safety(gate: Gate) -> str:
     """Return what a Safe verdict proves, as the predicate of a sentence about the candidate."""
-    if gate.comparison is Comparison.PAIRED and not gate.margin:
-        return "is better than stable on the same requests"
-    return _describe(gate, "less", gate.margin)
+    within = _describe(gate, "less", gate.margin)
+    match gate.metric:
+        case Metric.DETECTION:
+            return (
+                f"{within if gate.margin else 'has a higher recall than stable'}, and flags less"
+                f" than {1 + 2 * _get_flag_margin(gate):g} times as many rows, or proportionally"
+                " more with a higher recall"
+            )
+        case Metric.PREDICTED_TOTAL:
+            return f"{within}, or adds less than that to stable's distance from the true total"
+        case Metric.CLASS_RECALL:
+            return within
+    is_strict = gate.comparison is Comparison.PAIRED and not gate.margin
+    return "is better than stable on the same requests" if is_strict else within
+
+
+def describe_trade_off(gate: Gate) -> str:
+    """Return what pauses a rollout without a Harm verdict, or "" if the metric has no such case."""
+    if gate.metric is Metric.PREDICTED_TOTAL:
+        return f"{_describe(gate, 'more', gate.margin)}, and no labels justify that"
+    if gate.metric is not Metric.DETECTION:
+        return ""
+    margin = _get_flag_margin(gate)
+    return (
+        f"loses recall and flags less than {max(1 - 1.5 * margin, 0):g} times as many rows, or"
+        f" flags more than {1 + margin:g} times as many without a matching gain in recall"
+    )
+
+
+def _describe_detection_harm(gate: Gate) -> str:
+    tolerance = build_hypotheses(gate).tolerance
+    lost, flags = _describe(gate, "more", tolerance), 1 - 2 * _get_flag_margin(gate)
+    if tolerance < _HALF and flags > 0:
+        lost += f" while it flags over {flags:g} times as many rows, or halves the recall"
+    return f"{lost}, or halves the precision without a clear gain in recall"
+
+
+def _get_flag_margin(gate: Gate) -> float:
+    return max(gate.margin, _LEAST_FLAG_MARGIN)
 
 
 def describe_segment_harm(gate: Gate, segment: SegmentFinding) -> str:
@@ -58,6 +102,8 @@ def _describe_any_difference(gate: Gate) -> str:
         Metric.MEAN_ABSOLUTE_ERROR: "has a higher mean error than stable",
         Metric.REJECTION_RATE: "rejects more requests than stable",
     }
+    if gate.positive is not None:
+        return f"misses the class {gate.positive!r} more often than stable{ANY_AMOUNT}"
     worse = other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
     return worse + ANY_AMOUNT
 
@@ -67,13 +113,17 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
     points = "point" if percent.endswith(" 1") else "points"
     some, relation = ("some", "above") if side == "more" else ("every", "below")
+    of_class = "" if gate.positive is None else f" of the class {gate.positive!r}"
+    classes = "some class" if side == "more" else "every class that stable regularly finds"
     own: dict[tuple[Metric, Comparison | None], str] = {
+        (Metric.DETECTION, None): f"loses {percent}% of stable's recall{of_class}",
+        (Metric.CLASS_RECALL, None): (
+            f"loses {percent}% of stable's recall, plus 5 points, in {classes}"
+        ),
+        (Metric.RANKING, None): f"loses {bound} of ROC AUC against stable on the same requests",
+        (Metric.PREDICTED_TOTAL, None): f"moves the predicted total by {percent}%",
         (Metric.ACCURACY, Comparison.PAIRED): (
             f"loses {percent} {points} of accuracy against stable on the same requests"
-        ),
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.PAIRED): (
-            f"increases the mean error by {bound if in_target else f'{percent}%'} on the same"
-            " requests"
         ),
         (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): f"has {bound} times stable's mean error",
         (Metric.MEAN_ABSOLUTE_ERROR, Comparison.ABSOLUTE): f"has a mean error of {bound}",
@@ -97,6 +147,11 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     }
     if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
         return text
+    noun, rows = METRICS[gate.metric].noun, of_class and f" on rows{of_class}"
+    if gate.comparison is Comparison.PAIRED:
+        return (
+            f"increases the {noun} by {bound if in_target else f'{percent}%'} on the same requests"
+        )
     if gate.comparison is Comparison.ABSOLUTE:
-        return f"{METRICS[gate.metric].predicate} {percent}% of the time"
-    return f"has a rate of {METRICS[gate.metric].noun} {relation} {limit:g} times that of stable"
+        return f"{METRICS[gate.metric].predicate} {percent}% of the time{rows}"
+    return f"has a rate of {noun} {relation} {limit:g} times that of stable{rows}"
