@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -20,7 +21,10 @@ if TYPE_CHECKING:
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
-_ARGUMENTS: Final = {f"--{name}": name for name in ("file", "port", "host")}
+_ARGUMENTS: Final = {
+    f"--{name}": name.replace("-", "_")
+    for name in ("file", "port", "host", "label-maturity", "label-default")
+}
 """The Python argument for each flag in the messages that the CLI shares."""
 
 
@@ -35,6 +39,8 @@ class Deployments(ClientBase):
         *,
         name: str | None = None,
         labels: bool = True,
+        label_maturity: str | timedelta | None = None,
+        label_default: str | float | None = None,
         policy: Mapping[str, Any] | None = None,
     ) -> Rollout:
         """Start the rollout of a model, and return without waiting for it.
@@ -53,6 +59,9 @@ class Deployments(ClientBase):
             name: The name of the deployment. Defaults to the name of the model.
             labels: Whether the policy of a new deployment waits for labels. With False, it only
                 compares the predictions of both models.
+            label_maturity: The time within which labels arrive, such as `"60d"`.
+            label_default: The label of a prediction that has none at that age, for example 0 if
+                only fraud is reported.
             policy: Fields of a ModelDeployment's `spec`, such as `strategy` and `gates`. Each
                 replaces the same field of the default or current policy, and None removes it.
 
@@ -61,6 +70,7 @@ class Deployments(ClientBase):
             NotFoundError: The model is not registered.
         """
         from sluice.services.deploy import DeployRequest, deploy_model
+        from sluice.services.label_options import parse_label_options
 
         if not isinstance(model, ModelVersion | str):
             raise InvalidInputError(
@@ -75,14 +85,23 @@ class Deployments(ClientBase):
                 code="InvalidType",
             )
         name = "" if name is None else require_text(name, "name")
-        request = DeployRequest(model=model, name=name, has_labels=labels, policy=policy or {})
+        arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
+        request = DeployRequest(
+            model=model, name=name, has_labels=labels, labels=arrival, policy=policy or {}
+        )
         name, exact = deploy_model(self._target, self._workspace, request)
         return Rollout(name=name, _target=self._target, _model=exact)
 
     @public
     @use_arguments(_ARGUMENTS)
     def write_deployment(
-        self, name: str, file: PathLike | None = None, *, labels: bool = True
+        self,
+        name: str,
+        file: PathLike | None = None,
+        *,
+        labels: bool = True,
+        label_maturity: str | timedelta | None = None,
+        label_default: str | float | None = None,
     ) -> Path:
         """Write a commented ModelDeployment for `apply`, and return the path of the file.
 
@@ -92,12 +111,19 @@ class Deployments(ClientBase):
             name: The name of a registered model.
             file: The file, which must not exist. Defaults to `NAME.yaml`.
             labels: Whether the policy waits for labels.
+            label_maturity: The time within which labels arrive, such as `"60d"`.
+            label_default: The label of a prediction that has none at that age, for example 0 if
+                only fraud is reported.
         """
         from sluice.services.deployment_file import write_deployment
+        from sluice.services.label_options import parse_label_options
 
         require_text(name, "name")
         path = Path(file or f"{name}.yaml").expanduser()
-        write_deployment(self._target, name, path, self._workspace, has_labels=labels)
+        arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
+        write_deployment(
+            self._target, name, path, self._workspace, has_labels=labels, labels=arrival
+        )
         return make_absolute(path)
 
     @public

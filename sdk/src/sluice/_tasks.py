@@ -39,14 +39,17 @@ class _TaskClient(Client):
 
     def run_deploy(self, idempotency_key: str = "", **arguments: Any) -> Plain:
         from sluice.services.deploy import DeployRequest
+        from sluice.services.label_options import parse_label_options
         from sluice.services.rollout_task import deploy_once
 
         _check_arguments("deploy", self.deploy, arguments)
-        name = arguments.get("name")
+        name, has_labels = arguments.get("name"), arguments.get("labels", True)
+        maturity, default = arguments.get("label_maturity"), arguments.get("label_default")
         request = DeployRequest(
             model=self._parse_model(arguments["model"]),
             name="" if name is None else require_text(name, "name"),
-            has_labels=arguments.get("labels", True),
+            has_labels=has_labels,
+            labels=parse_label_options(maturity, default, has_labels=has_labels),
             policy=require_mapping(arguments.get("policy"), "policy"),
         )
         return asdict(deploy_once(self._target, self._workspace, request, idempotency_key))

@@ -6,23 +6,31 @@ import numpy as np
 import pytest
 import yaml
 from sluice.services.default_policy import add_segments, build_prediction_gate, build_quality_gate
+from sluice.services.deployment_file import draft_spec
 from sluice.services.hypotheses import describe_harm, describe_safety
+from sluice.services.label_options import parse_label_options
+from sluice_core.api.load import parse_documents
 from sluice_core.api.metric import COMPARISONS
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.api.validation.validate import validate_gates
+from sluice_core.errors import SpecError
 from sluice_core.types import Pairs, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.update import update_all
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
 from sluice_package.category_sketch import CategorySketch
+from sluice_package.layout import OBJECTIVE
 from sluice_package.segments import SegmentColumn, SegmentPerformance
 from support.messages import assert_message
 
 
-def package(classes=(500, 500), **metrics):
+def package(classes=(500, 500), objective=None, **metrics):
     counts = {str(name): count for name, count in enumerate(classes)}
+    usual = {"goal": "classify"} if classes else {"goal": "amount", "loss": "absolute"}
     return SimpleNamespace(
+        manifest=SimpleNamespace(files=[OBJECTIVE]),
+        parse=lambda _file, kind: kind(**(objective or usual)),
         contract=SimpleNamespace(classes=tuple(counts), target="y"),
         profile=SimpleNamespace(columns={"y": CategorySketch.from_counts(counts, 0)}),
         metrics={"rows": 1000, "metrics": metrics},
@@ -53,6 +61,61 @@ def test_the_margin_follows_from_the_holdout(model, metric, margin):
     assert (gate.metric, gate.margin, gate.tolerance) == (metric, margin, margin / 2)
     assert all(one.labels for one in estimate_labels(gate))
     assert parse(build_prediction_gate(model)).metric == "PredictionShift"
+
+
+def draft(model, maturity=None, default=None):
+    spec = draft_spec(model, parse_label_options(maturity, default, has_labels=True))
+    kind = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
+    return parse_documents([kind | {"metadata": {"name": "m"}, "spec": spec}]).deployments[0].spec
+
+
+DETECT = {"goal": "detect", "positive": "1"}
+COSTS = {"false_positive": 1e-9, "false_negative": 2.5e7}
+
+
+@pytest.mark.parametrize(
+    ("classes", "objective", "metrics", "days"),
+    [
+        ((98, 2), DETECT, ["Detection"], 30),
+        ((98, 2), DETECT | {"costs": COSTS}, ["Cost"], 30),
+        (
+            (5, 5),
+            DETECT | {"goal": "score", "has_probabilities": True},
+            ["BrierScore", "Ranking"],
+            7,
+        ),
+        ((5, 5), None, ["Accuracy"], 7),
+        ((5, 5, 1), None, ["Accuracy", "ClassRecall"], 7),
+        ((), {"goal": "amount", "loss": "squared"}, ["MeanSquaredError"], 7),
+    ],
+)
+def test_the_shadow_awaits_the_metrics_of_the_objective(classes, objective, metrics, days):
+    spec = draft(package(classes, objective))
+    analysis = spec.strategy.steps[1].analysis
+    assert [gate.metric for gate in spec.gates if gate.name in analysis.gates][:-2] == metrics
+    assert analysis.max_duration.days == days
+
+
+def test_the_label_options_are_written_to_the_quality_gate():
+    labels = draft(package(), "60d", 0.0).gates[0].labels
+    assert (labels.maturity.days, labels.default) == (60, "0")
+
+
+@pytest.mark.parametrize(
+    ("classes", "maturity", "default", "code"),
+    [
+        ((5, 5), None, "0", "MissingArgument"),
+        ((5, 5), "0d", None, "InvalidDuration"),
+        ((5, 5), "400d", None, "InvalidDuration"),
+        ((5, 5), 60, None, "InvalidDuration"),
+        ((5, 5), "1h", "no", "InvalidDefaultLabel"),
+        ((), "1h", "inf", "InvalidDefaultLabel"),
+    ],
+)
+def test_invalid_label_options_are_rejected(classes, maturity, default, code):
+    with pytest.raises(SpecError) as error:
+        draft(package(classes), maturity, default)
+    assert error.value.code == code
 
 
 def test_segment_columns_are_written_as_text_with_what_clients_must_know():

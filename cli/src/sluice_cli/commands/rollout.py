@@ -47,7 +47,7 @@ ActionExitCodeOption = Annotated[
 
 @app.command()
 @with_target_excluding("workspace", home=False)
-def init(
+def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: Annotated[str, typer.Argument(help="a model that `sluice train` has registered")],
     file: Annotated[
@@ -57,11 +57,22 @@ def init(
     no_labels: Annotated[
         bool, typer.Option("--no-labels", help="compare predictions instead of waiting for labels")
     ] = False,
+    label_maturity: Annotated[
+        str | None, typer.Option(help="time within which labels arrive, such as 12h or 60d")
+    ] = None,
+    label_default: Annotated[
+        str | None,
+        typer.Option(help="label of a mature prediction that has none, such as 0 for no fraud"),
+    ] = None,
 ) -> None:
     """Create a ModelDeployment whose policy checks the quality of each new version."""
     from sluice.services.deployment_file import write_deployment
+    from sluice.services.label_options import parse_label_options
 
-    typer.echo(write_deployment(target, name, file, workspace, has_labels=not no_labels))
+    labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
+    typer.echo(
+        write_deployment(target, name, file, workspace, has_labels=not no_labels, labels=labels)
+    )
 
 
 app.command()(plan)

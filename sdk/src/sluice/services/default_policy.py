@@ -1,17 +1,25 @@
-"""Derives the quality gate of a new rollout policy from a model's hold-out results."""
+"""Derives the quality gate of a new rollout policy from a model's objective and hold-out."""
 
 import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from math import sqrt
 
 import yaml
-from sluice_core.api.gate import MAX_SEGMENT_COLUMNS
+from sluice_core.api.defaults import MAX_DURATION_WITH_LABELS
+from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
+from sluice_core.api.metric import METRICS, Comparison, Metric
+from sluice_core.api.scalars import format_duration
 from sluice_core.text import to_one_line
 from sluice_operator.judge.segments import MIN_COVERED
+from sluice_operator.rollout.model_interface import ObjectiveInterface
+from sluice_operator.rollout.objective import convert_objective
+from sluice_operator.rollout.quality_guardrails import choose_quality_metric, round_costs
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
+from sluice_package.objective import Goal, Objective, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.segments import OTHER, SegmentColumn
 
@@ -23,6 +31,9 @@ MIN_ERROR_MARGIN, MAX_ERROR_MARGIN = 0.05, 0.1
 MIN_DISAGREEMENT, MAX_DISAGREEMENT = 0.05, 0.25
 MIN_LABELS = 2_000
 """An equally good model needs about this many anyway. A model that starts well needs no fewer."""
+MIN_POSITIVES = 50
+MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
+"""A proof needs hundreds of positives, which take longer to collect than as many labels."""
 _NO_HOLDOUT = "The package has no hold-out results, so this is the default margin."
 
 
@@ -35,29 +46,107 @@ class QualityGate:
     comment: str
     warnings: tuple[str, ...] = ()
     """What may keep the gate from being Safe or from judging a column, with the remedy."""
+    choice: str = ""
+    """Which metric was chosen and why, as one sentence."""
+    companions: tuple["QualityGate", ...] = ()
+    """Further gates that the shadow step waits for."""
+    max_duration: timedelta = MAX_DURATION_WITH_LABELS
+
+
+_RANKING = QualityGate(
+    name="ranking",
+    fields='metric: Ranking, margin: "0.02", tolerance: "0.01"',
+    comment="The candidate must also be proven to lose less than 0.02 of ROC AUC.",
+)
+_CLASS_RECALL = QualityGate(
+    name="class-recall",
+    fields='metric: ClassRecall, margin: "0.5", tolerance: "0.35", onHarm: Pause',
+    comment=(
+        "Accuracy can hide the loss of a rare class. The rollout pauses if a class is proven to"
+        " lose more than 35% of its recall."
+    ),
+)
 
 
 def build_quality_gate(package: ModelPackage) -> QualityGate:
-    """Return a gate that compares both models with the labels of the same requests."""
-    holdout = read_holdout_performance(package)
-    if package.contract.classes:
-        metric, (margin, origin) = "Accuracy", _choose_accuracy_margin(package, holdout)
-        promoted = f"{_format_points(100 * margin)} of accuracy"
-        harm = _format_points(50 * margin)
-    else:
-        metric, (margin, origin) = "MeanAbsoluteError", _choose_error_margin(holdout)
-        promoted, harm = f"{100 * margin:g}% in mean absolute error", f"{50 * margin:g}%"
+    """Return a gate that compares both models by the package's objective, on the same requests."""
+    objective = read_objective(package)
+    known = convert_objective(ObjectiveInterface.model_validate(objective.model_dump()))
+    metric = choose_quality_metric(known)
+    margin, origin = _choose_margin(metric, package)
+    least, unit = (
+        (MIN_POSITIVES, "positives") if metric is Metric.DETECTION else (MIN_LABELS, "labels")
+    )
+    fields = (
+        f'metric: {metric}, comparison: Paired, margin: "{margin:g}",'
+        f' tolerance: "{margin / 2:g}", minSamples: {least}'
+    )
+    if known.costs:
+        costs = round_costs(known.costs).model_dump(mode="json", by_alias=True)
+        listed = ", ".join(f'{name}: "{cost}"' for name, cost in costs.items())
+        fields += f", costs: {{{listed}}}"
+    is_rare = objective.goal is Goal.DETECT
     return QualityGate(
         name="quality",
-        fields=(
-            f'metric: {metric}, comparison: Paired, margin: "{margin:g}",'
-            f' tolerance: "{margin / 2:g}", minSamples: {MIN_LABELS}'
-        ),
+        fields=fields,
         comment=(
-            f"A candidate passes once it is proven to lose less than {promoted} (margin), and is"
-            f" rolled back once it is proven to lose more than {harm} (tolerance). {origin}"
-            f" It needs {MIN_LABELS:,} labels, so that a good start alone cannot pass."
+            f"{_describe_limits(metric, margin)} {origin}"
+            f" It needs {least:,} {unit}, so that a good start alone cannot pass."
         ),
+        choice=_describe_choice(metric, objective),
+        companions=_list_companions(metric, package),
+        max_duration=MAX_DURATION_FOR_RARE_CLASS if is_rare else MAX_DURATION_WITH_LABELS,
+    )
+
+
+def _choose_margin(metric: Metric, package: ModelPackage) -> tuple[float, str]:
+    """Return the margin, and a sentence for the gate's comment."""
+    if metric is Metric.ACCURACY:
+        return _choose_accuracy_margin(package, read_holdout_performance(package))
+    if metric is Metric.MEAN_ABSOLUTE_ERROR:
+        return _choose_error_margin(read_holdout_performance(package))
+    margin = METRICS[metric].margins[Comparison.PAIRED]
+    if metric is Metric.DETECTION:
+        return margin, "The gate pauses the rollout if a candidate trades recall against precision."
+    return margin, "Both are shares of stable's value."
+
+
+def _list_companions(metric: Metric, package: ModelPackage) -> tuple[QualityGate, ...]:
+    if metric is Metric.BRIER_SCORE:
+        return (_RANKING,)
+    return (_CLASS_RECALL,) if len(package.contract.classes) > 2 else ()  # noqa: PLR2004 - binary
+
+
+def _describe_choice(metric: Metric, objective: Objective) -> str:
+    origin = "" if objective.is_declared else "inferred "
+    return (
+        f"The quality gate uses {metric}, because the model's {origin}objective is to"
+        f" {objective.describe()}."
+    )
+
+
+def _describe_limits(metric: Metric, margin: float) -> str:
+    noun = "mean absolute error" if metric is Metric.MEAN_ABSOLUTE_ERROR else METRICS[metric].noun
+    promoted, harm = f"{100 * margin:g}% in {noun}", f"{50 * margin:g}%"
+    if metric is Metric.ACCURACY:
+        promoted, harm = f"{_format_points(100 * margin)} of accuracy", _format_points(50 * margin)
+    return (
+        f"A candidate passes once it is proven to lose less than {promoted} (margin), and is"
+        f" rolled back once it is proven to lose more than {harm} (tolerance)."
+    )
+
+
+def add_labels(gate: QualityGate, labels: Labels | None) -> QualityGate:
+    """Return the quality gate with a declaration of how labels arrive."""
+    if labels is None:
+        return gate
+    fields = f"maturity: {format_duration(labels.maturity)}"
+    comment = "All Paired gates count a prediction once it is as old as `maturity`."
+    if labels.default is not None:
+        fields += f", default: {to_one_line(json.dumps(labels.default, ensure_ascii=False))}"
+        comment += " If it has no label by then, they use `default`."
+    return replace(
+        gate, fields=f"{gate.fields}, labels: {{{fields}}}", comment=f"{gate.comment} {comment}"
     )
 
 

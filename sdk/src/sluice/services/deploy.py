@@ -9,11 +9,12 @@ from threading import Lock
 from typing import Any, Final
 
 from sluice_components.errors import RegistrationError
-from sluice_components.project.yaml_document import parse_value
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures, read_signatures
 from sluice_components.register.stage import RegistryLocation, copy_version
+from sluice_core.api.gate import Labels
 from sluice_core.api.load import Documents, parse_documents
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.errors import ConflictError
@@ -27,8 +28,14 @@ from sluice.services.approvals.attach import attach_to_deployments, is_governed
 from sluice.services.audit_events import forward_training, submit_event
 from sluice.services.cluster import apply as cluster
 from sluice.services.cluster.objects import ClusterObjects
-from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
+from sluice.services.deployment_file import (
+    build_default_gate,
+    build_spec,
+    inspect_cluster,
+    report_draft,
+)
 from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.label_options import is_same_declaration
 from sluice.services.model_version import ModelVersion
 from sluice.services.notices import inform, warn
 from sluice.services.project import require_name
@@ -57,6 +64,8 @@ class DeployRequest:
     has_labels: bool
     policy: Mapping[str, Any]
     """Fields of the spec that replace the default or current ones. None removes a field."""
+    labels: Labels | None = None
+    """How labels arrive, for the default policy of a new deployment."""
     annotate: Callable[[Object, Model], Mapping[str, str]] = lambda _body, _model: {}
     """Returns annotations to write with the spec, for the current object and the exact model."""
 
@@ -101,6 +110,11 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         raise SpecError(
             "`policy` must not specify model.uri or model.digest; pass the model as the first"
             " argument",
+            code="ConflictingArguments",
+        )
+    if request.labels and "gates" in request.policy:
+        raise SpecError(
+            "`label_maturity` applies only to default gates; set `labels` on a gate in `policy`",
             code="ConflictingArguments",
         )
     if not target.is_cluster:
@@ -222,10 +236,12 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     spec: Object = {}
     if not {"strategy", "gates"} <= request.policy.keys():
         with release.open_package() as package:
-            gate = build_default_gate(package, has_labels=request.has_labels)
-        spec = parse_value(format_deployment(name, format_version(name, "1"), gate))["spec"]
-        for warning in () if "gates" in request.policy else gate.warnings:
-            warn(f"{name}: {warning}")
+            gate = build_default_gate(package, has_labels=request.has_labels, labels=request.labels)
+        if "gates" in request.policy:  # the default steps must not await gates that it lacks
+            gate = replace(gate, companions=())
+        else:
+            report_draft(target, name, gate, request.labels)
+        spec = build_spec(gate)
     spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
@@ -265,14 +281,24 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
             local.apply_documents(wanted, target.home, Path.cwd())
         if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
-        if not request.has_labels and find_quality_gates(wanted.deployments[0].spec):
-            warn(f"{name} keeps its policy, which needs labels; to change it, pass `policy`")
+        _warn_about_kept_policy(name, wanted.deployments[0].spec, request)
 
     for _ in range(_ATTEMPTS - 1):
         with suppress(ConflictError):  # the operator also writes to the object
             write()
             return
     write()
+
+
+def _warn_about_kept_policy(name: str, spec: Spec, request: DeployRequest) -> None:
+    if not request.has_labels and find_quality_gates(spec):
+        warn(f"{name} keeps its policy, which needs labels; to change it, pass `policy`")
+    declared = (gate.labels for gate in spec.gates if gate.labels)
+    if request.labels and not any(is_same_declaration(one, request.labels) for one in declared):
+        warn(
+            f"{name} keeps its policy, so `label_maturity` and `label_default` have no effect; to"
+            " change the `labels` of its gates, pass `policy`"
+        )
 
 
 def _choose_model(place: _Place, body: Object, release: _Release) -> Model:

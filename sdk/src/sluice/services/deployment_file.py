@@ -3,11 +3,14 @@
 import shlex
 import textwrap
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from sluice_components.errors import ProjectError
+from sluice_components.project.yaml_document import parse_value
 from sluice_components.registry import newest_version
+from sluice_core.api.gate import Labels
 from sluice_core.api.load import load
+from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Model
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.package import ModelPackage
@@ -15,11 +18,13 @@ from sluice_package.segments import read_segments
 
 from sluice.services.default_policy import (
     QualityGate,
+    add_labels,
     add_segments,
     build_prediction_gate,
     build_quality_gate,
 )
-from sluice.services.notices import warn
+from sluice.services.label_options import resolve_default, warn_about_retention
+from sluice.services.notices import inform, warn
 from sluice.services.project import require_name
 from sluice.services.registry_access import Registry, open_registry
 from sluice.services.target import Target, format_hint
@@ -41,14 +46,13 @@ spec:
     type: Canary
     steps:
     - mirror: {{percent: 100}}
-    - analysis: {{gates: [{gate}, slo, rejections], maxDuration: 168h}}
+    - analysis: {{gates: [{awaited}, slo, rejections], maxDuration: {max_duration}}}
     - setWeight: 10
     - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
     - setWeight: 50
     - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
   gates:
-{comment}
-  - {{name: {gate}, role: Objective, {fields}}}
+{gates}
   # Fewer than 2% of the requests may fail.
   - {{name: slo, role: Objective, metric: ErrorRate, comparison: Absolute, margin: "0.02"}}
   # The candidate must accept the requests that stable accepts, apart from rare values.
@@ -71,8 +75,14 @@ _WITH_LABELS: Final = (
 _WITHOUT_LABELS: Final = "This policy compares predictions only. It does not judge their quality."
 
 
-def write_deployment(
-    target: Target, name: str, file: Path | None, workspace: Path, *, has_labels: bool = True
+def write_deployment(  # noqa: PLR0913 - two are keyword-only
+    target: Target,
+    name: str,
+    file: Path | None,
+    workspace: Path,
+    *,
+    has_labels: bool = True,
+    labels: Labels | None = None,
 ) -> str:
     """Write a ModelDeployment for the newest version of a model, and describe the next steps.
 
@@ -82,6 +92,7 @@ def write_deployment(
         file: The output file. Defaults to the name with `.yaml`.
         workspace: The workspace in which the model was trained, unless the target is a cluster.
         has_labels: Whether the policy can wait for labels.
+        labels: How labels arrive.
 
     Raises:
         ModelNotFoundError: The model is not registered.
@@ -93,7 +104,7 @@ def write_deployment(
     with open_registry(target, workspace, "" if target.is_cluster else None) as registry:
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
-            gate = build_default_gate(package, has_labels=has_labels)
+            gate = build_default_gate(package, has_labels=has_labels, labels=labels)
         namespace, needs_token = inspect_cluster(registry)
     file = file or Path(f"{name}.yaml")
     text = format_deployment(
@@ -116,19 +127,40 @@ def write_deployment(
             f"{file} already exists; {advice}, or choose another file with --file",
             code="FileExists",
         ) from None
-    for warning in gate.warnings:
-        warn(f"{file}: {warning}")
+    report_draft(target, str(file), gate, labels)
     steps: list[tuple[str, ...]] = [] if target.is_cluster else [("up",)]
     steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
     return f"created {file}; run {', then '.join(hints)}"
 
 
-def build_default_gate(package: ModelPackage, *, has_labels: bool) -> QualityGate:
+def report_draft(target: Target, subject: str, gate: QualityGate, labels: Labels | None) -> None:
+    """Report which metric a new policy uses, and what may keep it from reaching a verdict."""
+    if gate.choice:
+        inform(f"{subject}: {gate.choice}")
+    for warning in gate.warnings:
+        warn(f"{subject}: {warning}")
+    warn_about_retention(target, labels)
+
+
+def draft_spec(package: ModelPackage, labels: Labels | None = None) -> dict[str, Any]:
+    """Return the `spec` that `sluice rollout init` writes, with a placeholder as the model URI."""
+    return build_spec(build_default_gate(package, has_labels=True, labels=labels))
+
+
+def build_spec(gate: QualityGate) -> dict[str, Any]:
+    """Return the `spec` of the default policy, with a placeholder as the model URI."""
+    return dict(parse_value(format_deployment("model", "models:/model/1", gate))["spec"])
+
+
+def build_default_gate(
+    package: ModelPackage, *, has_labels: bool, labels: Labels | None = None
+) -> QualityGate:
     """Return the gate that the shadow step of the default policy waits for."""
     if not has_labels:
         return build_prediction_gate(package)
-    return add_segments(build_quality_gate(package), read_segments(package))
+    gate = add_labels(build_quality_gate(package), resolve_default(labels, package))
+    return add_segments(gate, read_segments(package))
 
 
 def format_deployment(  # noqa: PLR0913 - four are keyword-only
@@ -144,6 +176,7 @@ def format_deployment(  # noqa: PLR0913 - four are keyword-only
     """Return the commented ModelDeployment with the default policy."""
     shown, where = shlex.quote(str(file)), f" -n {namespace}" if namespace else ""
     labels = _WITH_LABELS.format(name=name, where=where) if has_labels else _WITHOUT_LABELS
+    gates = (gate, *gate.companions)
     # Quote the namespace, because YAML reads a name such as `2026` or `no` as another type.
     return _TEXT.format(
         name=name,
@@ -154,10 +187,15 @@ def format_deployment(  # noqa: PLR0913 - four are keyword-only
         where=where,
         access="" if needs_token else "# ",
         labels=_format_comment(labels),
-        gate=gate.name,
-        fields=gate.fields,
-        comment=_format_comment(gate.comment),
+        awaited=", ".join(one.name for one in gates),
+        max_duration=format_duration(gate.max_duration),
+        gates="\n".join(map(_format_gate, gates)),
     )
+
+
+def _format_gate(gate: QualityGate) -> str:
+    comment = _format_comment(f"{gate.choice} {gate.comment}".lstrip())
+    return f"{comment}\n  - {{name: {gate.name}, role: Objective, {gate.fields}}}"
 
 
 def _find_newest(registry: Registry, name: str) -> str:
