@@ -2,7 +2,7 @@
 
 Run `python bench/ledger/sqlite_speed.py [--quick] [--baseline COMMIT]` in a Git checkout.
 
-Both versions run each workload in turn, in processes of their own, and the median of the rounds'
+Both versions take turns commit by commit, in separate processes, and the median of the rounds'
 CPU ratios counts. Each commit holds the predictions of one poll of a shipper. Prints a table,
 writes build/bench/sqlite_speed.json, and exits with 1 if a workload is slower than allowed.
 """
@@ -17,8 +17,9 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -93,6 +94,14 @@ def write_labels(ledger: SqliteLedger, blocks: list[PredictionBlock], watch: Sto
         ledger.append_labels(labels)
 
 
+def take_turns(commits: int) -> Iterator[int]:
+    """Yield each number when the parent requests it, so that both versions see the same load."""
+    for commit in range(commits):
+        sys.stdin.readline()
+        yield commit
+        print(flush=True)
+
+
 def run_workload(name: str, commits: int) -> Counter[str]:
     """Return the CPU seconds of each phase with the `sluice_ledger` of this process."""
     (rows, requests, revisions), watch = WORKLOADS[name], Stopwatch()
@@ -104,7 +113,7 @@ def run_workload(name: str, commits: int) -> Counter[str]:
             Target(deployment="bench", revision=one, classes=("0", "1")) for one in revisions
         )
         cursor = tick = 0
-        for commit in range(commits):
+        for commit in take_turns(commits):
             for revision in revisions:
                 blocks = build_blocks(commit, revision, rows or 1, requests)
                 write_predictions(ledger, blocks, watch, as_blocks=bool(rows))
@@ -121,17 +130,29 @@ def run_workload(name: str, commits: int) -> Counter[str]:
     return watch.seconds
 
 
+def run_round(sources: tuple[Path, Path], name: str, commits: int) -> list[dict[str, float]]:
+    """Return the CPU seconds of each version, by phase."""
+    command = (sys.executable, __file__, "--workload", name, "--commits", str(commits))
+    start = partial(subprocess.Popen, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    with ExitStack() as stack:
+        workers = [
+            stack.enter_context(start(bufsize=0, env={**os.environ, "PYTHONPATH": str(source)}))
+            for source in sources
+        ]
+        for worker in workers * commits:
+            assert worker.stdin
+            assert worker.stdout
+            worker.stdin.write(b"\n")
+            worker.stdout.readline()
+        results = [json.loads(worker.communicate()[0]) for worker in workers]
+    return [seconds | {"total": sum(seconds.values())} for seconds in results]
+
+
 def measure(sources: tuple[Path, Path], name: str, commits: int, rounds: int) -> dict[str, float]:
     """Return the ratio of the second version's CPU time to the first's, by phase."""
-    runs: tuple[list[dict[str, float]], ...] = ([], [])
-    for _ in range(rounds):
-        for source, found in zip(sources, runs, strict=True):
-            command = (sys.executable, __file__, "--workload", name, "--commits", str(commits))
-            output = subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(source)})
-            seconds = json.loads(output)
-            found.append(seconds | {"total": sum(seconds.values())})
+    runs = [run_round(sources, name, commits) for _ in range(rounds)]
     return {
-        phase: round(median(new[phase] / old[phase] for old, new in zip(*runs, strict=True)), 2)
+        phase: round(median(new[phase] / old[phase] for old, new in runs), 2)
         for phase in runs[0][0]
     }
 

@@ -121,7 +121,8 @@ class _Base(Generic[Http]):
             # The text is constant, so that Python shows it once for each line of the application.
             warnings.warn(
                 f"the {kind} was stored, but matches no prediction yet; unless the prediction was"
-                " made in the last few seconds, check the request ID",
+                " made in the last few seconds, check the request ID, and that the prediction is"
+                " not older than the ledger's retention (the chart value ledger.retentionDays)",
                 SluiceWarning,
                 stacklevel=4,
             )

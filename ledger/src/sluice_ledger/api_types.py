@@ -123,8 +123,8 @@ class TakenOut(_Said):
     """The first 100 conflicting records."""
     unpredicted: tuple[str, ...] = ()
     """The first 100 new labels that match no revision that predicted their row. This happens if a
-    revision has not declared its classes and has not predicted the value recently. These labels
-    count as errors.
+    revision lacks a class of the deployment, or has not declared its classes and has not predicted
+    the value recently. These labels count as errors.
     """
     refused: tuple[RefusedOut, ...] = ()
     """The first 100 permanently rejected records. If there are any, the status is 422 and all other
@@ -132,6 +132,8 @@ class TakenOut(_Said):
     """
     refused_in_all: int = 0
     """Total number of rejected records, if `refused` does not list them all."""
+    retention_days: int = 0
+    """The retention period, if some records are `unanswered` and predictions have expired."""
 
 
 class RetentionOut(_Said):

@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from datetime import timedelta
 from typing import Self
 
 from typing_extensions import override
@@ -121,6 +122,10 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         """
 
     @abstractmethod
+    def read_retention(self) -> timedelta | None:
+        """Return how long predictions are kept, or None if that is unlimited or unknown."""
+
+    @abstractmethod
     def _snapshot(self) -> AbstractContextManager[Snapshot]:
         """Open a read transaction."""
 
@@ -139,6 +144,17 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
     def _admit(self, index: SubjectIndex, batches: Sequence[RecordBatch]) -> None:
         links = [one for batch in batches for one in batch.subjects]
         index.admit(links, {one.request_id for batch in batches for one in batch.records})
+
+    def _report_expiry(
+        self, results: tuple[BatchResult, ...], has_expired: Callable[[timedelta], bool]
+    ) -> tuple[BatchResult, ...]:
+        """Add the retention period to the results whose unmatched records it can explain."""
+        period = self.read_retention() if any(one.unanswered for one in results) else None
+        if period is None or not has_expired(period):
+            return results
+        return tuple(
+            replace(one, retention_days=period.days) if one.unanswered else one for one in results
+        )
 
     def _append_one(self, batch: RecordBatch, refusals: Sequence[Refusal]) -> BatchResult:
         (result,) = self.append([replace(batch, namespace=self._namespace)])

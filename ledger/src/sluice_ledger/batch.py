@@ -76,13 +76,15 @@ class BatchResult:
     """The first conflicting records."""
     unpredicted: tuple[str, ...] = ()
     """The first new labels that match no revision that predicted their row. This happens if a
-    revision has not declared its classes and has not predicted the value recently. These labels
-    count as errors.
+    revision lacks a class of the deployment, or has not declared its classes and has not predicted
+    the value recently. These labels count as errors.
     """
     refused: tuple[Refusal, ...] = ()
-    """Rejected labels: no model that predicted their row can produce them, or a required prediction
-    is missing.
+    """Rejected labels: no revision of the deployment can produce them, or a required prediction is
+    missing.
     """
+    retention_days: int = 0
+    """The retention period, if unmatched records may refer to predictions that have expired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,13 +97,17 @@ class UnpredictedLabels:
     """Returns the recent predictions of a revision without a parser. See `may_be_predicted`."""
     found: dict[str, None] = field(default_factory=dict)
     """The first unmatched labels, in order."""
+    _matched: set[tuple[object, ...]] = field(default_factory=set)
 
     def check(self, label: str, answered_by: Collection[tuple[str, str]]) -> None:
         """Check a new label. A label without a prediction is skipped, as it may still match."""
-        if label in self.found or len(self.found) == MAX_REPORTED:
+        key = label, *answered_by
+        if key in self._matched or label in self.found or len(self.found) == MAX_REPORTED:
             return
         if answered_by and not any(self._may_predict(by, label) for by in answered_by):
             self.found[label] = None
+        else:
+            self._matched.add(key)
 
     def _may_predict(self, by: tuple[str, str], label: str) -> bool:
         if by in self.parsers:
@@ -183,6 +189,15 @@ def find_refusal(
     if reason := refusal_reason(one.label, parsers):
         return Refusal(index=index, reason=reason, code="InvalidLabel", field="label")
     return None
+
+
+def explain_expiry(what: str, days: int) -> str:
+    """Return the warning for `BatchResult.retention_days`. `what` is `labels` or `events`."""
+    return (
+        f"the ledger deletes predictions after {days} day{'s' * (days != 1)}, so {what} that arrive"
+        f" later match nothing and never count; if your {what} take longer, raise the chart value"
+        " ledger.retentionDays, or run `sluice ledger retention DAYS` in local mode"
+    )
 
 
 def add_refusals(taken: BatchResult, refusals: Sequence[Refusal]) -> BatchResult:

@@ -130,6 +130,7 @@ class _ResponseTotals:
     counts: Counter[str] = field(default_factory=Counter)
     contradictions: list[Contradiction] = field(default_factory=list)
     unpredicted: dict[str, None] = field(default_factory=dict)
+    retention_days: int = 0
 
     def add(self, result: api_types.TakenOut, positions: Sequence[int]) -> None:
         """Add one response. `positions` maps its record indexes to those of the whole batch."""
@@ -140,6 +141,7 @@ class _ResponseTotals:
             Refusal(index=positions[one.index], reason=one.reason, code=one.code, field=one.field)
             for one in result.refused
         ]
+        self.retention_days = result.retention_days or self.retention_days
         self.refused += max(result.refused_in_all, len(result.refused))
 
     @property
@@ -149,6 +151,7 @@ class _ResponseTotals:
             **self.counts,
             contradictions=tuple(self.contradictions),
             unpredicted=tuple(self.unpredicted),
+            retention_days=self.retention_days,
             refused=tuple(sorted(self.refusals, key=lambda one: one.index)),
         )
 

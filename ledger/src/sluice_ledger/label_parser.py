@@ -9,6 +9,8 @@ The rules apply in this order:
 3. If the classes are strings, only surrounding whitespace is ignored.
 4. For a regression, a label is any finite number.
 
+A class of another revision of the deployment is a valid label too, and counts as an error.
+
 The model server declares a revision's classes (`Target`). For a revision without a declaration, the
 prediction decides: a number is compared by rule 2, and anything else by rule 3.
 """
@@ -65,6 +67,7 @@ class LabelParser:
     def __init__(self, classes: tuple[str, ...], *, are_texts: bool) -> None:
         """See `Target` for the arguments."""
         self.classes = classes
+        self._are_texts = are_texts
         self._named = {text.strip(): text for text in reversed(classes)}
         self._named |= {text: text for text in classes}
         numbers = () if are_texts else ((parse_number(text), text) for text in classes)
@@ -84,6 +87,17 @@ class LabelParser:
         if self.classes:
             return self._numbers.get(number)
         return str(number) if isfinite(float(number)) else None
+
+    def spell(self, label: str) -> str:
+        """Return the class that a label denotes, even if this revision lacks it."""
+        if (known := self.find_class(label)) is not None:
+            return known
+        number = parse_number(label)
+        number = parse_truth_value(label) if number is None else number
+        if self._are_texts or number is None or number in self._numbers:
+            return label.strip()
+        text = canonical_text(float(number))
+        return text if Decimal(text) == number else label.strip()
 
     def is_right(self, prediction: str, label: str) -> bool:
         """Return whether the label matches the prediction."""
@@ -110,7 +124,7 @@ def spell_label(prediction: str, label: str, parser: LabelParser | None) -> str:
     """Normalize a label so that it equals the prediction if and only if `is_right` is true."""
     if is_right(prediction, label, parser):
         return prediction
-    spelled = parser.find_class(label) if parser else _spell_number(prediction, label)
+    spelled = parser.spell(label) if parser else _spell_number(prediction, label)
     return label if spelled is None or spelled == prediction else spelled
 
 
@@ -156,7 +170,8 @@ def labels_agree(one: str, other: str, parsers: Iterable[LabelParser | None]) ->
         return True
     known = [parser for parser in parsers if parser and parser.classes]
     if known:
-        return all(parser.find_class(one) == parser.find_class(other) for parser in known)
+        able = [by for by in known if {by.find_class(one), by.find_class(other)} != {None}]
+        return all(parser.spell(one) == parser.spell(other) for parser in able or known)
     return texts_match(one, other) or texts_match(other, one)
 
 
@@ -174,6 +189,19 @@ def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
     return (
         f"label {label!r} is not a class of the model; its classes are {_format_classes(classes)}"
     )
+
+
+def is_lacked_class(
+    label: str, by: tuple[str, str], parsers: Mapping[tuple[str, str], LabelParser]
+) -> bool:
+    """Return whether a label is a class of the deployment that the classifier `by` does not have.
+
+    Another revision's name for one of its classes, such as `1` for `yes`, is not such a class.
+    """
+    own = parsers[by].classes if by in parsers else ()
+    others = (one for who, one in parsers.items() if who[0] == by[0] and one.classes)
+    found = ((one, name) for one in others if (name := one.find_class(label)) is not None)
+    return bool(own) and any(name not in map(one.find_class, own) for one, name in found)
 
 
 def _explain_no_number(label: str) -> str:

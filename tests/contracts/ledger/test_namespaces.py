@@ -48,7 +48,8 @@ def count_pairs(ledger, cursor=0, deployment="churn"):
 
 
 def query_all(ledger):
-    return [asdict(ledger.query(one)) | {"cursor": 0} for one in build_queries()]
+    positions = dict.fromkeys(("cursor", "tick", "ticks"))
+    return [asdict(ledger.query(one)) | positions for one in build_queries()]
 
 
 @pytest.mark.parametrize("labels_first", [False, True])

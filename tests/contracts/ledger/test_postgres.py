@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from datetime import date, timedelta
 
@@ -11,12 +12,14 @@ from sluice_ledger.batch import RecordBatch, RequestSubject, digest_user, sha256
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
-from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.postgres.store import PostgresLedger, utc_today
 from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
+from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, truth
+from support.ledger.service import service
 from support.ledger.world import Hands, new_database, postgres_size, shared_postgres
 from support.messages import assert_message, raises
 
@@ -299,6 +302,7 @@ def test_the_longest_names_fit_into_every_index(ledger):
 
 
 def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
+    ledger.append_predictions(paired("r"))
     select, plans = PostgresSnapshot.select, []
 
     def explain(snapshot, statement, values):
@@ -363,3 +367,23 @@ def test_a_label_or_an_event_from_python_can_name_the_subject_of_its_request(led
     ledger.append_events([replace(happened("e1", "r2"), subject="ann")])
     gone = ledger.erase("ann")
     assert (gone.predictions, gone.labels, gone.events) == (2, 1, 1)
+
+
+def test_a_retention_of_90_days_joins_labels_after_60_and_explains_later_ones(database, tmp_path):
+    days = [utc_today()]
+    with (
+        PostgresLedger(database, lambda: days[-1]) as direct,
+        service(database, tmp_path, retention_days=90) as address,
+        closing(address.ledger()) as ledger,
+    ):
+        ledger.append_predictions([*paired("slow"), *paired("late")])
+        days.append(days[0] + timedelta(days=60))
+        direct.maintain_partitions(90)
+        taken = ledger.take_labels([truth("slow"), truth("typo")])
+        assert (taken.unanswered, taken.retention_days) == (1, 0)
+        page = read_log(ledger)
+        assert (page.labels, page.retention_seconds) == ((None, None, "1"), 90 * 86_400)
+        days.append(days[0] + timedelta(days=91))
+        direct.maintain_partitions(90)
+        assert ledger.take_labels([truth("late")]).retention_days == 90
+        assert list_changes(read_log(ledger)) == []

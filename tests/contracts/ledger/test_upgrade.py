@@ -19,6 +19,7 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.ticks import to_tick
 from support.ledger.audit import build_event, list_ids
+from support.ledger.pair_log import count_class, list_changes, paired, read_log
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.world import Hands, shared_postgres
 
@@ -323,3 +324,27 @@ def test_a_version_9_database_finds_the_requests_of_indexed_and_earlier_days(old
         assert ledger.append_predictions(replayed) == 1
         taken = ledger.take_labels([truth("r0"), truth("r41")])
         assert (taken.known, taken.new, taken.unanswered) == (1, 1, 0)
+
+
+@pytest.mark.parametrize("version", [3, 6, 9, 12])
+def test_the_pair_log_and_the_class_counts_start_at_the_upgrade(old, clock, version):
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for later in range(2, version + 1):
+            raw.execute((_V1.parent / f"{later:04}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+    with PostgresLedger(old, clock=clock) as ledger:
+        ledger.append_predictions(paired("new"))
+        ledger.append_labels([truth("r0", "0", correction=True), truth("r40"), truth("new")])
+        assert list_changes(read_log(ledger)) == [(True, None, None), (False, None, "1")]
+        clock.turn(3 * HOUR)
+        found = [count_class(ledger, one, maturity_seconds=2 * HOUR)[1:] for one in "01"]
+        assert found == [(0, 0), (1, 0)]
+
+
+def test_a_version_12_program_cannot_write_without_logging_pairs(old, clock):
+    PostgresLedger(old, clock=clock).close()
+    with (
+        psycopg.connect(old.replace("+psycopg", "")) as raw,
+        pytest.raises(psycopg.errors.UndefinedColumn),
+    ):
+        raw.execute("SELECT last, current_day, tick FROM arrival FOR UPDATE")

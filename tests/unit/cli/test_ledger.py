@@ -266,3 +266,12 @@ def test_the_subject_column_of_a_file_makes_its_requests_erasable(ledger, tmp_pa
     counts = ledger.erase_subjects(["ann", "7"]).counts
     assert counts == {"requests": 3, "predictions": 3, "labels": 2, "events": 1}
     assert "1 ignored for erased" in say(tmp_path, "request_id,label,subject\nr5,1,ann\n")
+
+
+def test_a_label_for_an_expired_prediction_names_the_retention_setting(tmp_path):
+    (tmp_path / "retention-days").write_text("30\n")
+    with SqliteLedger(tmp_path / "ledger.db", lambda: 1000.0) as ledger:
+        ledger.append_predictions([answered("other")])
+    said = " ".join(say(tmp_path, f"{HEAD}expired,1\n").split())
+    assert "30 days" in said
+    assert "sluice ledger retention" in said

@@ -6,6 +6,8 @@ from datetime import timedelta
 
 from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.home import Home
+from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.rows import answered, happened, queued, truth
 
 DAY, WEEK = 86_400, timedelta(days=7)
@@ -35,3 +37,21 @@ def test_expiry_deletes_old_records_and_keeps_what_is_still_needed(tmp_path):
         assert ledger.erase_subjects(["user-old", "user-reviewed", "user-late"]).found == (1, 2)
     with closing(sqlite3.connect(file)) as connection:
         assert connection.execute("SELECT COUNT(*) FROM visit").fetchone() == (0,)
+
+
+def test_a_retention_of_90_days_joins_labels_after_60_and_explains_later_ones(tmp_path):
+    now, period = [100.0 * DAY], timedelta(days=90)
+    with SqliteLedger(tmp_path / "ledger.db", lambda: now[0]) as ledger:
+        assert read_log(ledger).retention_seconds is None
+        Home(root=tmp_path).write_retention(90)
+        ledger.append_predictions([*paired("slow"), *paired("late")])
+        now[0] += 60 * DAY
+        ledger.expire(period)
+        taken = ledger.take_labels([truth("slow"), truth("typo")])
+        assert (taken.unanswered, taken.retention_days) == (1, 0)
+        page = read_log(ledger)
+        assert (page.labels, page.retention_seconds) == ((None, None, "1"), 90 * DAY)
+        now[0] += 31 * DAY
+        ledger.expire(period)
+        assert ledger.take_labels([truth("late")]).retention_days == 90
+        assert list_changes(read_log(ledger)) == []

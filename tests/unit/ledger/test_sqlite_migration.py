@@ -22,6 +22,7 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.audit import build_event, list_ids
+from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.version_1 import VERSION_1
@@ -281,3 +282,11 @@ def test_an_erasure_removes_the_earlier_records_of_a_request_that_gets_a_subject
         assert (counts["predictions"], counts["labels"]) == (3, 1)
         kept = [one.request_id for one in ledger.read_predictions("churn", 0).predictions]
         assert sorted(kept) == ["r1", "r1", "r2", "r2", "r3", "r3"]
+
+
+@pytest.mark.parametrize("file", ["old", "second", "fourth", "fifth"])
+def test_the_pair_log_ignores_the_pairs_of_an_earlier_version(request, file):
+    with SqliteLedger(request.getfixturevalue(file)) as ledger:
+        ledger.append_predictions(paired("new"))
+        ledger.append_labels([truth("r0", "0", correction=True), truth("r3"), truth("new")])
+        assert list_changes(read_log(ledger)) == [(True, None, None), (False, None, "1")]

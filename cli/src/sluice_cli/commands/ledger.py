@@ -61,7 +61,7 @@ def label(  # noqa: PLR0913 - each is an option of the command
 
     Labels are parsed like the model's target column: `yes`, `True`, `1.0` and `1` are the same
     class if they were in training. If a line cannot be parsed, the whole file is rejected. If a
-    label is not a class of the model, only that label is rejected and reported. The exit code is
+    label is not a class of any revision, only that label is rejected and reported. The exit code is
     then 1.
     """
     from sluice.services.file_submission import submit_labels

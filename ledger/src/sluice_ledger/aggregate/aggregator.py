@@ -5,9 +5,9 @@ Duplicates are dropped here and distinguished from conflicts. `Tally` counts wha
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 
 from sluice_ledger.aggregate.commit_rows import (
-    Answer,
     CohortKey,
     Conflict,
     ExistingRows,
@@ -15,6 +15,8 @@ from sluice_ledger.aggregate.commit_rows import (
     LedgerPosition,
     NewBlock,
     RowKey,
+    build_answer,
+    build_key,
 )
 from sluice_ledger.aggregate.tally import Tally
 from sluice_ledger.batch import (
@@ -28,7 +30,7 @@ from sluice_ledger.batch import (
 )
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal
-from sluice_ledger.label_parser import is_impossible, labels_agree
+from sluice_ledger.label_parser import is_impossible, is_lacked_class, labels_agree
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from sluice_ledger.ticks import NEW_USER
 
@@ -45,6 +47,7 @@ class Aggregator:
         self.rows = self._tally.rows
         self._existing = existing
         self._position = position
+        self._is_lacked = cache(partial(is_lacked_class, parsers=existing.parsers))
         self._unanswered = 0
         self._refused: list[Refusal] = []
         self._unpredicted = self._expect_labels()
@@ -126,7 +129,7 @@ class Aggregator:
     def _add_prediction(self, one: Prediction) -> str:
         if self._is_erased(one):
             return "erased"
-        key = RowKey(one.request_id, one.row)
+        key = build_key((one.request_id, one.row))
         answers = self._existing.answers.get(key)
         if not answers:
             self._drop_impossible_label(key, one)
@@ -138,7 +141,7 @@ class Aggregator:
         seen = self._accept(one)
         day, tick = self._position.day, self._position.tick
         arrived = (one.deployment, one.prediction, one.mirrored, day, tick)
-        new = Answer(*arrived, one.confidence, one.at, seen, self._tally.last, one.segments)
+        new = build_answer((*arrived, one.confidence, one.at, seen, self._tally.last, one.segments))
         self._tally.count_prediction(key, one.revision, new)
         return "new"
 
@@ -166,10 +169,12 @@ class Aggregator:
     def _add_label(self, one: Label, index: int) -> str:
         if self._is_erased(one):
             return "erased"
-        key = RowKey(one.request_id, one.row)
+        key = build_key((one.request_id, one.row))
         answers = self._existing.answers.get(key, {})
         parsers = [self._tally.find_parser(by, answer) for by, answer in answers.items()]
-        if refusal := find_refusal(one, index, parsers, answered_only=self._answered_only):
+        answered_by = [(answer.deployment, by) for by, answer in answers.items()]
+        refusal = find_refusal(one, index, parsers, answered_only=self._answered_only)
+        if refusal and not any(self._is_lacked(one.label, by) for by in answered_by):
             self._refused.append(refusal)
             return "refused"
         kept = self._existing.labels.get(key)
@@ -178,7 +183,6 @@ class Aggregator:
             self._update_review(key, one)
             self._tally.count_label(key, one.label)
             self._unanswered += not answers
-            answered_by = [(answer.deployment, by) for by, answer in answers.items()]
             self._unpredicted.check(one.label, answered_by)
             return "new"
         if labels_agree(kept, one.label, parsers):

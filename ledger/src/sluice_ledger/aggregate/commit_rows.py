@@ -1,9 +1,10 @@
 """Value types for what a commit reads and writes: numbered rows and their aggregates."""
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date
+from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
@@ -45,6 +46,11 @@ class Answer(NamedTuple):
     """Tick of the previous prediction of the same user and deployment; see `ticks.NEW_USER`."""
     sequence: int = 0
     segments: Mapping[str, str] | None = None
+
+
+# These skip the Python code of the constructors, which matters once per row. Pass every field.
+build_key: Callable[[Iterable[object]], RowKey] = partial(tuple.__new__, RowKey)
+build_answer: Callable[[Iterable[object]], Answer] = partial(tuple.__new__, Answer)
 
 
 class Completion(NamedTuple):
@@ -299,7 +305,7 @@ class CommitRows:
     """KPI sums by row, revision and event name."""
     agreed: Counter[tuple[RevisionPair, bool]] = field(default_factory=Counter)
     """Pairs, by whether both predictions are equal."""
-    pair_log: dict[RevisionPair, list[PairEntry]] = field(default_factory=dict)
+    pair_log: dict[RevisionPair, list[PairEntry]] = field(default_factory=lambda: defaultdict(list))
     classes: Counter[tuple[CohortKey, str, bool]] = field(default_factory=Counter)
     """Labelled served predictions, by cohort, label and whether they were wrong."""
 

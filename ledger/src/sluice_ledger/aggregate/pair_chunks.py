@@ -1,6 +1,7 @@
 """The stored form of the pair log: chunks of entries, each with one JSON array per column."""
 
 from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import NamedTuple
 
 from pydantic_core import from_json, to_json
@@ -49,7 +50,9 @@ def unpack_chunk(text: str) -> Chunk:
 
 
 def _build_chunk(entries: Sequence[PairEntry]) -> Chunk:
-    sequences, first, second, previous_labels, labels = zip(*entries, strict=True)
+    sequences, first, second, previous_labels, labels = (
+        list(map(itemgetter(place), entries)) for place in range(len(entries[0]))
+    )
     later = [one if one.sequence > two.sequence else two for _, one, two, _, _ in entries]
     formed, ticks = [one.sequence for one in later], [one.tick for one in later]
     sides = _build_side(first), _build_side(second)

@@ -36,6 +36,14 @@ from sluice_ledger.aggregate.segment_sums import find_cohort_sums, identify_coho
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser, is_right
 
+_OUTCOMES = {
+    (False, False): Outcome(same=1),
+    (False, True): Outcome(worse=1),
+    (True, False): Outcome(better=1),
+    (True, True): Outcome(same=1, both_wrong=1),
+}
+"""The outcome of a pair, by whether its first and its second revision were wrong."""
+
 
 @dataclass(slots=True)
 class Tally:
@@ -57,7 +65,8 @@ class Tally:
         answers = self.existing.answers.setdefault(key, {})
         for other, old in answers.items():
             if old.deployment == new.deployment:
-                self._count_pair({other: old, revision: new}, self.existing.labels.get(key))
+                pair = _build_pair(new.deployment, other, revision)
+                self._count_pair(pair, {other: old, revision: new}, self.existing.labels.get(key))
         if key in self.existing.labels or key in self.existing.events_about:
             self.join_prediction(key, revision, new)
         answers[revision] = new
@@ -83,7 +92,8 @@ class Tally:
             self._count_labelled(key, revision, new, label)
             for other, old in self.existing.answers.get(key, {}).items():
                 if old.deployment == new.deployment:
-                    self._count_labelled_pair({other: old, revision: new}, label)
+                    pair = _build_pair(new.deployment, other, revision)
+                    self._count_labelled_pair(pair, {other: old, revision: new}, label)
         for event in self.existing.events_about.get(key, ()):
             self._join_event(revision, new, event, is_new=True)
 
@@ -97,8 +107,8 @@ class Tally:
             pair, day = identify_pair(two)
             self.rows.waiting[pair, day] -= 1
             segment_sums.add_waiting(self.rows.segments, two, day, -1)
-            self._log_pair(pair, two, None, label)
-            self._count_labelled_pair(two, label)
+            self._log_label(pair, two, None, label)
+            self._count_labelled_pair(pair, two, label)
 
     def count_correction(self, key: RowKey, label: str) -> None:
         """Apply a corrected label to the counts, under their original sequence number."""
@@ -126,7 +136,7 @@ class Tally:
     def _correct_pairs(self, key: RowKey, before: str, label: str) -> None:
         for two in find_pairs(self.existing.answers.get(key, {})):
             pair, _ = identify_pair(two)
-            self._log_pair(pair, two, before, label)
+            self._log_label(pair, two, before, label)
             old, new = (self._outcome(pair, two, one) for one in (before, label))
             gone, errors = (self._pair_errors(pair, two, one) for one in (before, label))
             if (old, gone) != (new, errors):
@@ -172,29 +182,28 @@ class Tally:
                 error = compute_absolute_error(answer.prediction, label)
                 self._count_error(revision, answer, error)
 
-    def _count_labelled_pair(self, two: dict[str, Answer], label: str) -> None:
-        pair, _ = identify_pair(two)
+    def _count_labelled_pair(self, pair: RevisionPair, two: dict[str, Answer], label: str) -> None:
         outcome, errors = self._outcome(pair, two, label), self._pair_errors(pair, two, label)
         self.rows.paired[pair, outcome] += 1
         self.rows.pair_errors.setdefault(pair, []).extend(errors)
         segment_sums.add_pair(self.rows.segments, two, outcome, errors)
 
-    def _count_pair(self, two: dict[str, Answer], label: str | None) -> None:
-        pair, day = identify_pair(two)
-        first, second = two.values()
-        self.rows.agreed[pair, first.prediction == second.prediction] += 1
-        self._log_pair(pair, two, None, label)
+    def _count_pair(self, pair: RevisionPair, two: dict[str, Answer], label: str | None) -> None:
+        rows, first, second = self.rows, two[pair.first], two[pair.second]
+        rows.agreed[pair, first.prediction == second.prediction] += 1
+        rows.pair_log[pair].append((self.last, first, second, None, label))
         if label is None:
-            self.rows.waiting[pair, day] += 1
-            segment_sums.add_waiting(self.rows.segments, two, day, 1)
+            day = min(first.day, second.day)
+            rows.waiting[pair, day] += 1
+            if first.segments or second.segments:
+                segment_sums.add_waiting(rows.segments, two, day, 1)
 
-    def _log_pair(
-        self, pair: RevisionPair, two: dict[str, Answer], before: str | None, label: str | None
+    def _log_label(
+        self, pair: RevisionPair, two: dict[str, Answer], before: str | None, label: str
     ) -> None:
         first, second = two[pair.first], two[pair.second]
         if first.sequence > self.log_start or second.sequence > self.log_start:
-            entry = self.last, first, second, before, label
-            self.rows.pair_log.setdefault(pair, []).append(entry)
+            self.rows.pair_log[pair].append((self.last, first, second, before, label))
 
     def _is_counted_by_class(self, revision: str, answer: Answer) -> bool:
         parser = self.find_parser(revision, answer)
@@ -222,9 +231,7 @@ class Tally:
     def _outcome(self, pair: RevisionPair, two: dict[str, Answer], label: str) -> Outcome:
         fault = self._is_wrong(pair.first, two[pair.first], label)
         wrong = self._is_wrong(pair.second, two[pair.second], label)
-        if wrong != fault:
-            return Outcome(worse=int(wrong), better=int(fault))
-        return Outcome(same=1, both_wrong=int(wrong))
+        return _OUTCOMES[fault, wrong]
 
     def _has_error(self, revision: str, answer: Answer) -> bool:
         """Return whether the prediction is numeric, which is assumed if no classes are declared."""

@@ -103,7 +103,7 @@ class PostgresMonitoring(SqlMonitoring):
     @override
     def _insert_reviews(self, execute: Execute, rows: Sequence[Mapping[str, Any]]) -> int:
         encoded = json.dumps(rows, ensure_ascii=False)
-        ((_, day, _),) = execute(LOCK_WRITER, {})
+        ((_, day, *_),) = execute(LOCK_WRITER, {})
         new = execute(_INSERT_REVIEWS, {"day": max(day, self._today()), "rows": encoded})
         execute(COPY_REVIEW_SUBJECTS, {"requests": [request for (request,) in new]})
         return len(new)

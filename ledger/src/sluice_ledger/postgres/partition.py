@@ -50,7 +50,14 @@ def drop_days(connection: Connection, before: date) -> tuple[date, ...]:
     for name in BY_ROW:
         rows = table(name, column("day"))
         connection.execute(delete(rows).where(rows.c.day < before))
+    if dropped:
+        connection.execute(text("UPDATE arrival SET has_dropped_days = true"))
     return tuple(sorted(dropped))
+
+
+def has_dropped_days(connection: Connection) -> bool:
+    """Return whether any day has expired since the upgrade to version 13."""
+    return bool(connection.execute(text("SELECT has_dropped_days FROM arrival")).scalar_one())
 
 
 def list_days(connection: Connection, parent: str) -> set[date]:

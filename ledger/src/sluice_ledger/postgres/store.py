@@ -29,7 +29,7 @@ from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine, ru
 from sluice_ledger.postgres.erase import PostgresSubjects
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
-from sluice_ledger.postgres.partition import drop_days, make_days
+from sluice_ledger.postgres.partition import drop_days, has_dropped_days, make_days
 from sluice_ledger.postgres.request_index import RequestIndex, expire_requests
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.write import PostgresWriter
@@ -103,7 +103,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
             writer.write_commit(aggregator.rows, aggregator.position)
-        return results
+            return self._report_expiry(results, lambda _: has_dropped_days(connection))
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -114,8 +114,9 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         if refusals:
             raise RefusedError(self._name, refusals)
 
+    @override
     def read_retention(self) -> timedelta | None:
-        """See `Ledger.read_retention`."""
+        """See `DatabaseLedger.read_retention`."""
         return self._retention
 
     def maintain_partitions(self, days: int) -> tuple[date, ...]:

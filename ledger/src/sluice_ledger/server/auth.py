@@ -28,7 +28,7 @@ class Scope(StrEnum):
     LABEL = "label"
     """Submit labels and KPI events. Used by sources of ground truth."""
     READ = "read"
-    """Query counts, and choose the columns that are counted by segment. Used by the operator."""
+    """Query counts and the pair log, and choose the columns of segments. Used by the operator."""
     ERASE = "erase"
     """Erase a subject. Used by those responsible for personal data."""
     MONITOR = "monitor"

@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
-from sluice_ledger.ticks import to_tick
+from sluice_ledger.ticks import TICK_SECONDS, to_tick
 
 RETENTION_FILE: Final = "retention-days"
 """The file next to the ledger in which local mode stores the retention period."""
@@ -47,6 +47,12 @@ def read_retention(ledger: Path) -> timedelta | None:
         return timedelta(days=days) if days > 0 else None
     except (OSError, ValueError, OverflowError):
         return None
+
+
+def is_older(connection: sqlite3.Connection, tick: int, period: timedelta) -> bool:
+    """Return whether the ledger's first record arrived more than `period` before a tick."""
+    (first,) = connection.execute("SELECT MIN(tick) FROM moment").fetchone()
+    return first is not None and (tick - first) * TICK_SECONDS > period.total_seconds()
 
 
 def count_expired(connection: sqlite3.Connection, before: float) -> Counter[str]:

@@ -6,7 +6,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
 from typing import Any
 
-from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventValue, RowKey
+from sluice_ledger.aggregate.commit_rows import (
+    Answer,
+    ExistingRows,
+    KpiEventValue,
+    RowKey,
+    build_answer,
+    build_key,
+)
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.records import Score
@@ -56,10 +63,9 @@ def load_for_batches(
 def parse_answer(columns: Sequence[Any]) -> Answer:
     """Return the prediction that `ANSWER_COLUMNS` selects after the revision."""
     deployment, prediction, mirrored, tick, seen, segments, confidence, sequence = columns
-    tags = parse_tags(segments)
-    return Answer(
-        deployment, prediction, mirrored, DAY, tick, confidence, 0.0, seen, sequence, tags
-    )
+    tags = segments and parse_tags(segments)
+    fields = deployment, prediction, mirrored, DAY, tick, confidence, 0.0, seen, sequence, tags
+    return build_answer(fields)
 
 
 def load_rows(
@@ -67,15 +73,27 @@ def load_rows(
 ) -> ExistingRows:
     """Load the records of each span, which is a request ID and a range of its rows."""
     connection.execute("DELETE FROM wanted")
-    connection.executemany("INSERT INTO wanted VALUES (?, ?, ?)", spans)
+    # In the order of the indexes, consecutive lookups read the same pages.
+    connection.executemany("INSERT INTO wanted VALUES (?, ?, ?)", _merge_spans(spans))
     unpack_blocks(connection)
     found = ExistingRows(parsers=parsers)
     for one in connection.execute(_ANSWERS).fetchall():
-        found.answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = parse_answer(one[3:])
+        found.answers.setdefault(build_key(one[:2]), {})[one[2]] = parse_answer(one[3:])
     found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
     found.queued = set(map(RowKey._make, connection.execute(_REVIEWS)))
     _add_events(found, connection.execute(_EVENTS_ABOUT))
     return found
+
+
+def _merge_spans(spans: Iterable[tuple[str, int, int]]) -> list[tuple[str, int, int]]:
+    """Sort spans, and join the adjacent ones."""
+    merged: list[tuple[str, int, int]] = []
+    for span in sorted(spans):
+        if merged and merged[-1][2] == span[1] and merged[-1][0] == span[0]:
+            merged[-1] = span[0], merged[-1][1], span[2]
+        else:
+            merged.append(span)
+    return merged
 
 
 def _add_events(found: ExistingRows, rows: Iterable[Sequence[Any]]) -> None:

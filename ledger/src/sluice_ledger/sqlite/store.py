@@ -22,6 +22,7 @@ from sluice_ledger.aggregate.commit_rows import ExistingRows, LedgerPosition
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
+from sluice_ledger.columns import from_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
@@ -31,7 +32,7 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
-from sluice_ledger.sqlite.expiry import count_expired, delete_expired, read_retention
+from sluice_ledger.sqlite.expiry import count_expired, delete_expired, is_older, read_retention
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
@@ -118,7 +119,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             joined, aggregator = _find_joined(filled, existing), Aggregator(existing, before)
             for is_joined, run in groupby(filled, lambda one: one.request_id in joined):
                 if is_joined:
-                    aggregator.add_batch(RecordBatch(predictions=tuple(expand_blocks(run))))
+                    aggregator.add_batch(RecordBatch(predictions=tuple(from_blocks(list(run)))))
                     continue
                 for block in run:
                     aggregator.add_unjoined(block)
@@ -139,7 +140,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
-        return results
+            return self._report_expiry(results, partial(is_older, connection, before.tick))
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -152,8 +153,9 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if refusals:
             raise RefusedError(self._name, refusals)
 
+    @override
     def read_retention(self) -> timedelta | None:
-        """See `Ledger.read_retention`."""
+        """See `DatabaseLedger.read_retention`."""
         return read_retention(self._path)
 
     def expire(self, retention: timedelta, *, dry_run: bool = False) -> dict[str, int]:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from sluice_ledger.batch import BatchResult, Contradiction
+from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.records import KpiEvent, Label
 
@@ -76,6 +76,7 @@ def submit_records(
     contradictions: list[str] = []
     refused: list[tuple[str, Refusal]] = []
     unpredicted: dict[str, None] = {}
+    retention_days = 0
     batches = (
         (records[start : start + BATCH], take)
         for records, take in parts
@@ -95,6 +96,7 @@ def submit_records(
         counts.update({name: getattr(taken, name) for name in _COUNTS})
         contradictions += _format_contradictions(taken.contradictions, batch)
         unpredicted |= dict.fromkeys(taken.unpredicted)
+        retention_days = taken.retention_days or retention_days
         refused += ((batch[one.index].location, one) for one in taken.refused)
     show(_format_summary(target, what, counts, contradictions))
     if unpredicted:
@@ -107,6 +109,8 @@ def submit_records(
     ids = [one.record.request_id for records, _ in parts for one in records]
     if ids and counts["unanswered"] == len(ids):
         _warn_about_ids(what, ids)
+    if retention_days:
+        warn(explain_expiry(what, retention_days))
     if refused:
         raise LedgerError(_format_refusals(what, refused), code="RecordsRejected")
     return counts["contradicting"]

@@ -11,7 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 import pandas as pd
 from sluice_client import Submission
 from sluice_client.v2 import to_json_value
-from sluice_ledger.batch import MAX_REPORTED, BatchResult
+from sluice_ledger.batch import MAX_REPORTED, BatchResult, explain_expiry
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import labels_agree
 from sluice_ledger.records import KpiEvent, Label, canonical_text
@@ -214,6 +214,8 @@ class _Totals(Generic[Record]):
                 " these labels count as errors; if they are other names for the model's classes,"
                 " submit the model's names with `correct=True`"
             )
+        if days := max((one.retention_days for one in results), default=0):
+            warn(explain_expiry(what, days))
         conflicts = [
             f"{one.request_id}: the ledger has {one.kept!r}, not {one.refused!r}; {conflict_advice}"
             for result in results

@@ -4,6 +4,9 @@
 -- rename it still serves gates but fails to write, as in version 7.
 ALTER TABLE arrival RENAME COLUMN current_day TO write_day;
 
+-- Whether expiry can explain a label that matches no prediction.
+ALTER TABLE arrival ADD COLUMN has_dropped_days boolean NOT NULL DEFAULT false;
+
 -- The tables below cover only the pairs and predictions after this sequence number.
 ALTER TABLE arrival ADD COLUMN log_start bigint NOT NULL DEFAULT 0;
 UPDATE arrival SET log_start = last;
