@@ -32,7 +32,7 @@ _NEGLIGIBLE = 0.02
 _PROVISIONAL = 0.1
 """Labels are provisional once the corrections reach this share of the rarer outcome's labels."""
 _SILENT = 10.0
-"""With a default, a cohort without any label is left out if it should have had this many."""
+"""With a default, a cohort is left out if it should have had this many times as many labels."""
 _DELAY_RATIO, _DELAY_SLACK_SECONDS = 2.0, 60.0
 
 
@@ -94,8 +94,9 @@ def _find_mature(
     ages = tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
     mature = (ages >= maturity) | (not maturity)
     pairs, received = sums[:, table.PAIRS] * mature, sums[:, table.RECEIVED] * mature
-    is_silent = (received == 0) & (pairs * received.sum() > _SILENT * pairs.sum())
-    has_defaults = sums[:, table.LABELLED] > 0
+    expected = pairs * received.sum() / max(pairs[received > 0].sum(), 1.0)
+    is_silent = expected > _SILENT * (received + 1)
+    has_defaults = sums[:, table.LABELLED] > received
     is_waiting = sums[~mature, table.PAIRS].any()
     return mature & ~(is_silent & has_defaults), problem if is_waiting else None
 

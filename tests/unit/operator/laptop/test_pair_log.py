@@ -1,0 +1,163 @@
+"""Gates on a real ledger's pair log, through the controller, its restarts and its record."""
+
+import random
+from dataclasses import replace
+from datetime import timedelta
+
+import numpy as np
+import pytest
+from sluice.services.rollout_view import build_view
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.phase import Phase
+from sluice_core.tally import Tally, TallyQuery
+from sluice_core.types import ActionVerb, GateQuery, ModelComparison
+from sluice_operator.evidence.ledger import LedgerEvidence
+from sluice_operator.judge.pairs import table
+from sluice_operator.laptop.controller import Controller
+from sluice_operator.simulation.pair_log import SimulatedPairLog
+from support.ledger.rows import answered, truth
+from support.ledger.world import sqlite_world
+from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
+from support.rollout.pairs import ACCURACY, DETECT, DETECTION, HOUR, binary, shadow_policy
+
+ROWS = 1_200
+STABLE, CANDIDATE = revision_name("1"), revision_name("2")
+QUERY = GateQuery(
+    gate="g",
+    metric="BrierScore",
+    comparison="Paired",
+    stable=STABLE,
+    candidate=CANDIDATE,
+    tally=TallyQuery(positive="1"),
+    since=0,
+)
+
+
+@pytest.fixture
+def world(tmp_path):
+    with sqlite_world(tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def ledger(world):
+    with world.open() as opened:
+        yield opened
+
+
+@pytest.fixture
+def laptop(tmp_path, ledger):
+    class Laptop(SimulatedLaptop):
+        def restart(self):
+            clients = replace(
+                self.world.clients,
+                evidence=LedgerEvidence(lambda: ledger),
+                compare_models=lambda *_: ModelComparison(task="Classification", objective=DETECT),
+                builtin_metrics=frozenset(TALLY_METRICS),
+            )
+            self.controller = Controller(self.home, clients, self.hear, clock=lambda: self.seconds)
+
+    return Laptop.at(tmp_path / "home").wants("1").until(Phase.HEALTHY)
+
+
+def predict(ledger, pairs, rows=range(ROWS), *, mirrored=True):
+    ledger.append_predictions(
+        answered(
+            f"r{row}",
+            name,
+            str(pairs.predictions[model, row]),
+            deployment=NAME,
+            confidence=float(pairs.confidences[model, row]),
+            mirrored=bool(model) and mirrored,
+        )
+        for model, name in enumerate((STABLE, CANDIDATE))
+        for row in rows
+    )
+
+
+def label(ledger, labels, rows=range(ROWS)):
+    ledger.append_labels(truth(f"r{row}", str(labels[row]), correction=True) for row in rows)
+
+
+def start(laptop, gate, **policy):
+    laptop.home.apply(wanted("2", **shadow_policy(gate, **policy)))
+    laptop.until(Phase.SHADOWING).run(2)
+
+
+def find_quality(laptop):
+    conditions = build_view(laptop.home.rollouts.find(NAME))["conditions"]
+    return next(one["reason"] for one in conditions if one["type"] == "QualityJudged")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_sums_depend_on_neither_order_nor_restarts_nor_earlier_labels(world, ledger, seed):
+    pairs, rng, tally, cursor = binary(noise=1), random.Random(seed), Tally(), ""
+    wrong = (np.full(300, "1"), np.full(300, "0"))
+    for first in range(0, 300, 50):
+        steps = [(label, one) for one in (*wrong, pairs.labels)]
+        steps.insert(rng.randrange(4), (predict, pairs))
+        for write, values in steps:
+            write(ledger, values, range(first, first + 50))
+            world.clock.turn(rng.choice((0, 30, 3_000)))
+            source = LedgerEvidence(lambda: ledger)
+            (window,) = source.windows(NAME, (replace(QUERY, cursor=cursor),))
+            tally, cursor = table.add_tallies(tally, window.tally), window.cursor
+    expected = SimulatedPairLog(pairs).window(QUERY, 300 * HOUR // len(pairs.labels)).tally
+    found, known = (np.sum(list(one.cohorts.values()), axis=0) for one in (tally, expected))
+    assert found[: table.CORRECTED] == pytest.approx(known[: table.CORRECTED])
+    assert len(tally.cohorts) > 1
+
+
+def test_a_maturity_beyond_the_retention_is_reported(ledger):
+    class ShortRetention:
+        last_arrival = ledger.last_arrival
+
+        def query(self, query):
+            return replace(ledger.query(query), retention_seconds=30 * 86_400)
+
+    query = replace(QUERY, maturity=timedelta(days=60))
+    (window,) = LedgerEvidence(ShortRetention).windows(NAME, (query,))
+    assert "at least 61 days" in window.error
+
+
+def test_a_trade_off_and_its_acceptance_survive_restarts_and_replay(laptop, ledger):
+    start(laptop, DETECTION)
+    predict(ledger, pairs := binary(flags=2))
+    label(ledger, pairs.labels)
+    laptop.run(3).restart()
+    assert (laptop.run(2).status.pause.reason, find_quality(laptop)) == (
+        "TradeOff",
+        "QualityTradeOff",
+    )
+    laptop.ask(ActionVerb.ACCEPT, "2")
+    laptop.run(1).restart()
+    assert laptop.until(Phase.HEALTHY).status.stable.name == CANDIDATE
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+def test_corrections_overturn_a_promotion_after_a_restart(laptop, world, ledger):
+    start(laptop, ACCURACY)
+    predict(ledger, pairs := binary(noise=3))
+    label(ledger, pairs.predictions[1])
+    laptop.until(Phase.HEALTHY).run(1)
+    assert find_quality(laptop) == "QualitySafe"
+    label(ledger, pairs.labels)
+    laptop.restart()
+    laptop.run(2).restart()
+    laptop.run(2)
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):
+    steps = [{"setWeight": 50}, {"pause": {"duration": "1h"}}]
+    gates = [{"name": "shift", "metric": "LabelCoverage", "labels": {"maturity": "9h"}}]
+    laptop.home.apply(wanted("2", strategy={"type": "Canary", "steps": steps}, gates=gates))
+    laptop.until(Phase.PROGRESSING).run(2)
+    predict(ledger, pairs := binary(flags=0), mirrored=False)
+    label(ledger, pairs.labels, np.flatnonzero(pairs.labels[:ROWS] == "1"))
+    world.clock.turn(120)
+    status = laptop.run(3).status
+    assert "gate canary-recall" in status.pause.message
+    assert status.gates["canary-quality"].evidence.samples == 0
