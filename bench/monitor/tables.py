@@ -48,7 +48,7 @@ def draw_wide(rng: np.random.Generator, rows: int) -> pd.DataFrame:
     return frame
 
 
-def read_flights() -> pd.DataFrame:
+def read_flights(*further: str) -> pd.DataFrame:
     """Return arrived flights with plane and weather data, by `time`. `target` marks late ones."""
     raw = FLIGHTS / "raw"
     if not (raw / "flights.csv").exists():
@@ -64,4 +64,4 @@ def read_flights() -> pd.DataFrame:
     flights["time"] = pd.to_datetime(flights["time_hour"], utc=True).dt.tz_localize(None)
     flights["target"] = (flights["arr_delay"] > 15).astype(int)
     ordered = flights.sort_values("time", kind="stable", ignore_index=True)
-    return ordered[["time", "target", *SCHEDULE, *WEATHER]]
+    return ordered[["time", "target", *SCHEDULE, *WEATHER, *further]]

@@ -42,6 +42,7 @@ class Assessment:
     answers: tuple[ColumnStatus, ...] = ()
     impact: float = 0
     performance: FigureStatus | None = None
+    measures: tuple[FigureStatus, ...] = ()
     segments: tuple[MonitoredSegment, ...] = ()
     kpis: tuple[FigureStatus, ...] = ()
     skew: tuple[SkewStatus, ...] = ()
@@ -73,6 +74,7 @@ def assess_data(
         answers=drift.answers,
         impact=drift.impact,
         performance=performance.figure,
+        measures=performance.measures,
         segments=performance.segments,
         kpis=kpis,
     )

@@ -40,12 +40,13 @@ class MonitorState(BaseModel):
     history: tuple[DriftPoint, ...] = ()
 
     def hand_over(self, revision: str, since: datetime) -> "MonitorState":
-        """Return the state for a new revision, keeping the traffic and business metric history."""
+        """Return the state for a new revision, keeping the traffic, KPI history and anchors."""
         return MonitorState(
             uid=self.uid,
             revision=revision,
             since=since,
             drift=self.drift,
+            performance=self.performance.hand_over(self.revision),
             kpis=self.kpis,
             pauses=self.pauses,
         )

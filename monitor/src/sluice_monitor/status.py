@@ -56,6 +56,7 @@ def build_status(
         input_count=found.input_count,
         answers=found.answers,
         performance=found.performance,
+        measures=found.measures,
         segments=found.segments[:MAX_SEGMENTS],
         segment_count=len(found.segments),
         kpis=found.kpis,

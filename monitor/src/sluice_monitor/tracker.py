@@ -21,7 +21,7 @@ from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
 from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
-from sluice_monitor.performance.check import PerformanceState, update_performance
+from sluice_monitor.performance.check import update_performance
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.performance.segments import key_by_column
 from sluice_monitor.state import MonitorState, extend_history
@@ -86,7 +86,7 @@ class Tracker:
         digest = hashlib.sha256(bins.encode()).hexdigest()
         if digest != self.state.bins_digest:
             self.state.drift, self.state.bins_digest = checker.start(self.state.drift), digest
-            self.state.performance = PerformanceState()
+            self.state.performance = self.state.performance.restart()
         return reference, checker
 
     def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:

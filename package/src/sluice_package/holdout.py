@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field, NonNegativeFloat, model_validator
 
+from sluice_package.holdout_measures import Kind, Measure
 from sluice_package.package import ModelPackage
 from sluice_package.shares import Floats
 
@@ -134,6 +135,23 @@ class HoldoutPerformance(BaseModel):
     """
     is_outdated: bool = Field(default=False, exclude_if=lambda value: not value)
     """Whether the model was refitted after a shift, so that `loss` overstates its usual error."""
+    measures: tuple[Measure, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """The baselines for every objective that the model can have. Older packages lack them."""
+
+    def list_measures(self) -> tuple[Measure, ...]:
+        """Return `measures`, or the recalls and precisions that an older package implies."""
+        known = self.calibration
+        if self.measures or not (known and known.classes):
+            return self.measures
+        confusion = np.zeros((known.shape[1],) * 2)
+        for cell, sums in known.sums.items():
+            confusion[cell // known.levels] += sums[OUTCOMES:]
+        hits = confusion.diagonal().tolist()
+        return tuple(
+            Measure(kind=kind, subject=name).fit_share(hits[k], float(confusion.sum(axis)[k]))
+            for axis, kind in enumerate((Kind.RECALL, Kind.PRECISION))
+            for k, name in enumerate(known.classes)
+        )
 
     @classmethod
     def from_accuracy(cls, accuracy: float, rows: int, calibration: Calibration | None) -> Self:

@@ -20,6 +20,7 @@ from sluice_monitor.performance.check import (
     update_performance,
 )
 from sluice_package.contract import Contract
+from sluice_package.objective import Objective
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference, build_bins
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.shares import Floats
@@ -69,7 +70,9 @@ def sum_worth(values: np.ndarray) -> WorthOutcomes:
     return WorthOutcomes(count=len(values), total=total, squares=squares, cursor=0)
 
 
-def build_reference(holdout: AnyPredictions, times: Floats | None = None) -> Reference:
+def build_reference(
+    holdout: AnyPredictions, times: Floats | None = None, objective: Objective | None = None
+) -> Reference:
     """The reference of a package with this hold-out set."""
     answers = holdout.answers
     sketches = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence}
@@ -83,6 +86,7 @@ def build_reference(holdout: AnyPredictions, times: Floats | None = None) -> Ref
         inputs={},
         answers={name: build_bins(one) for name, one in sketches.items() if one},
         performance=measure_performance(holdout, times),
+        objective=objective,
     )
 
 
@@ -137,6 +141,11 @@ class Watch:
     def play(self, said: AnyPredictions, seconds: float = 3600) -> tuple[bool, bool]:
         """Count predictions and submit all of their labels at once."""
         return self.label(self.answer(said, seconds))
+
+    def promote(self, reference: Reference, replaced: str) -> None:
+        """Continue with the next revision."""
+        stored = self.state.hand_over(replaced).model_dump_json()
+        self.reference, self.state = reference, PerformanceState.model_validate_json(stored)
 
     def report(self) -> PerformanceReport:
         """Report from the state as it is read from a ledger."""

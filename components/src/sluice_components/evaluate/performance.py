@@ -12,6 +12,7 @@ from sluice_package.holdout import (
     Places,
     select_classes,
 )
+from sluice_package.holdout_measures import Kind, LabelledRows, Measure
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.shares import Floats
 from sluice_package.summary import CONFIDENCE_BINS
@@ -25,6 +26,8 @@ from sluice_components.holdout_predictions import (
 
 CAP_QUANTILE: Final = 0.999
 """Errors up to this quantile are never capped as outliers."""
+MAX_RECALLS: Final = 50
+"""The recall of this many of the most common classes is stored."""
 
 
 class _Scores(NamedTuple):
@@ -50,9 +53,44 @@ def measure_performance(said: AnyPredictions, times: Floats | None = None) -> Ho
             variance=capped.var(),
             calibration=calibration,
         )
+    rows, measures = _define_measures(said, found.cap)
+    fitted = tuple(_fit_measure(one, rows, times) for one in measures)
+    found = found.model_copy(update={"measures": fitted})
     if times is None or np.isnan(times).all():
         return found
     return _add_correlations(found, calibration, scores, times)
+
+
+def _define_measures(said: AnyPredictions, cap: float) -> tuple[LabelledRows, list[Measure]]:
+    confidences = np.full(said.rows, np.nan)
+    if isinstance(said, RegressionPredictions):
+        limit = float(np.quantile(np.abs(said.predicted), CAP_QUANTILE)) + cap
+        total = Measure(kind=Kind.TOTAL, limit=limit)
+        return LabelledRows(said.truth, said.predicted, confidences), [total]
+    names = np.array(said.classes, dtype=object)
+    order = np.argsort(-np.bincount(said.truth, minlength=len(names)), kind="stable")
+    measures = [Measure(kind=Kind.RECALL, subject=name) for name in names[order[:MAX_RECALLS]]]
+    if said.binary:
+        measures += [Measure(kind=Kind.PRECISION, subject=name) for name in names]
+    if said.binary and said.probability is not None:
+        # a relative change is largest for the smaller class
+        subject, limit = names[order[-1]], float(said.probability[:, order[-1]].mean())
+        measures += [Measure(kind=k, subject=subject, limit=limit) for k in (Kind.HIGH, Kind.LOW)]
+        confidences = said.probability[np.arange(said.rows), said.predicted]
+    return LabelledRows(names[said.truth], names[said.predicted], confidences), measures
+
+
+def _fit_measure(measure: Measure, rows: LabelledRows, times: Floats | None) -> Measure:
+    scores = measure.score(rows)
+    measure = measure.fit(scores)
+    if times is None:
+        return measure
+    order = np.flatnonzero((scores[0] > 0) & ~np.isnan(times))
+    order = order[np.argsort(times[order], kind="stable")]
+    counts, above, below = scores[:, order]
+    apart = (above - measure.value * below)[:, None]
+    found = (measure_correlation(one, times[order], counts, apart, apart**2) for one in PERIODS)
+    return measure.model_copy(update={"correlations": tuple(round(c.item(), 8) for c in found)})
 
 
 def _score_classes(said: Predictions) -> tuple[Calibration, _Scores]:

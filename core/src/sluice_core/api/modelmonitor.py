@@ -12,6 +12,7 @@ from sluice_core.api.status import ConditionStatus, Count, Instant, Line, Word
 
 MAX_COLUMNS = 30
 MAX_POINTS = 48
+MAX_MEASURES = 4
 MAX_SEGMENTS = 50
 MAX_SKEW_EXAMPLES = 5
 NOT_PROVEN = "NotProven"
@@ -28,7 +29,7 @@ class Signal(StrEnum):
     OVERRIDE = "Override"
     """An emergency override of the GovernancePolicy is in effect."""
     DECAY = "Decay"
-    """Delayed labels show more errors than on the hold-out set, overall or in one segment."""
+    """Delayed labels show worse results than on the hold-out set, overall or in one segment."""
     KPI_DECLINE = "KpiDecline"
     """A business metric has declined."""
     FEATURE_SKEW = "FeatureSkew"
@@ -114,7 +115,7 @@ class FigureStatus(StatusModel):
     """Accuracy, error or a business metric over time."""
 
     name: Word = ""
-    """`accuracy`, `mae`, or the name of a business metric."""
+    """`accuracy`, `mae`, a measure such as `recall:CLASS`, or the name of a business metric."""
     expected: float | None = None
     """The value on the hold-out set, or the usual value of a business metric."""
     measured: tuple[Measurement, ...] = Field(default=(), max_length=MAX_POINTS)
@@ -265,6 +266,10 @@ class MonitorStatus(StatusModel):
     """Prediction and confidence."""
     performance: FigureStatus | None = None
     """Accuracy of a classifier, mean absolute error of a regression."""
+    measures: tuple[FigureStatus, ...] = Field(
+        default=(), max_length=MAX_MEASURES, exclude_if=operator.not_
+    )
+    """The measures of the model's objective: recall, precision, calibration or the total."""
     segments: tuple[MonitoredSegment, ...] = Field(default=(), max_length=MAX_SEGMENTS)
     """Performance by segment, the most urgent first."""
     segment_count: Count = 0

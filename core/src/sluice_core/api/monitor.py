@@ -52,7 +52,9 @@ class Monitor(ApiModel):
     min_drift: Decimal = 0.005
     """Minimum share of rows that must shift in a column to raise an alarm."""
     min_decay: Decimal = 0.1
-    """Largest relative increase in error rate or mean absolute error that raises no alarm."""
+    """Largest relative change for the worse that raises no alarm. It applies to the error rate or
+    mean absolute error, and to recall, precision, calibration and the predicted total.
+    """
     ignore_columns: tuple[Annotated[str, Field(max_length=256)], ...] = Field(
         default=(), max_length=256
     )

@@ -77,6 +77,7 @@ class Comparison:
     least_seconds: Floats | float = 1
     ceilings: Floats | float = np.inf
     """The excess beyond which a bad day is no longer an explanation."""
+    min_rows: int = MIN_ROWS
 
     def update(self, state: AlarmState) -> AlarmState:
         """End the alarm if the score has recovered, and raise a new one if warranted."""
@@ -87,7 +88,7 @@ class Comparison:
                 return state
             state = AlarmState(cleared_at=starts[healthy - 1])
         cleared_at = self._find_cleared_at(state)
-        is_judged = (starts[:, None] >= cleared_at) & (self._rows >= MIN_ROWS)
+        is_judged = (starts[:, None] >= cleared_at) & (self._rows >= self.min_rows)
         clarity = np.where(is_judged, (self.excess - self.margins) / self._limits, 0)
         stretch, score = np.unravel_index(clarity.argmax(), clarity.shape)
         alarm = Alarm(score=int(score), since=starts[stretch]) if clarity.max() > 1 else None
@@ -104,7 +105,7 @@ class Comparison:
             hourly = np.sqrt(self.correlations[0] * self.expected_variances)
             is_bad_day = (self.excess > sizes)[min(today, count) - 1]
             clarity = clarity * (is_bad_day | (self.excess > SUSPECT_ERRORS * hourly))
-        least_rows = MIN_ROWS if rows[-1] >= MIN_ROWS else MIN_SUSPECT_ROWS
+        least_rows = self.min_rows if rows[-1] >= self.min_rows else MIN_SUSPECT_ROWS
         for stretch in np.minimum(np.searchsorted(rows, LATEST_ROWS), count - 1):
             if rows[stretch] >= least_rows and clarity[stretch].max() > 1:
                 return Alarm(score=int(clarity[stretch].argmax()), since=starts[stretch])
@@ -123,14 +124,14 @@ class Comparison:
                 self._rows,
                 self.excess,
                 self.margins,
-                np.minimum(self._thresholds * self._errors, self._extremes),
+                np.minimum(self._thresholds * self.errors, self._extremes),
                 self._limits,
                 self.baseline_errors,
             )
         )
-        is_calm = ~np.maximum.accumulate((excess - margins > limits) & (rows >= MIN_ROWS))
+        is_calm = ~np.maximum.accumulate((excess - margins > limits) & (rows >= self.min_rows))
         earlier = (excess[-1] * rows[-1] - excess * rows) / np.maximum(rows[-1] - rows, 1)
-        is_usual = is_calm & (rows >= MIN_ROWS) & (excess <= margins / 2 + baseline)
+        is_usual = is_calm & (rows >= self.min_rows) & (excess <= margins / 2 + baseline)
         if (is_over := is_usual & (excess + chance < earlier)).any():
             return int(is_over.argmax()) + 1
         # the alarm also ends if all rows since its start, taken together, show no excess
@@ -146,7 +147,8 @@ class Comparison:
         return np.asarray(np.sqrt(np.maximum(self.variances, self.expected_variances) / self._rows))
 
     @cached_property
-    def _errors(self) -> Floats:
+    def errors(self) -> Floats:
+        """Return the standard errors of `excess`, which allow for bad hours and days."""
         periods = np.maximum(self.history.count_periods(), self.least_periods)
         shared = share_variance(self.correlations, periods)
         pooled = (np.maximum(self.variances, 0) + self.expected_variances) / 2 + self.excess**2 / 4
@@ -170,9 +172,9 @@ class Comparison:
     @cached_property
     def _limits(self) -> Floats:
         """Return how far each stretch may exceed its margin by chance."""
-        limits = self._thresholds * np.hypot(self._errors, self.baseline_errors)
+        limits = self._thresholds * np.hypot(self.errors, self.baseline_errors)
         if self.is_baseline_fixed:
-            apart = self._thresholds * self._errors + INTERVAL_ERRORS * self.baseline_errors
+            apart = self._thresholds * self.errors + INTERVAL_ERRORS * self.baseline_errors
             limits = np.minimum(limits, apart)
         return np.asarray(np.maximum(np.minimum(limits, self._extremes), TINY))
 

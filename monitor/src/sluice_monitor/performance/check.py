@@ -7,23 +7,30 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+import numpy as np
 from pydantic import BaseModel, ConfigDict
 from sluice_core.api.modelmonitor import FigureStatus, MonitoredSegment, Signal
 from sluice_core.api.monitor import Monitor
 from sluice_ledger.monitoring import LabelledAnswer
+from sluice_package.holdout_measures import Kind
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import AlarmState
+from sluice_monitor.performance.anchors import Anchors
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
+from sluice_monitor.performance.history import History
 from sluice_monitor.performance.input_range import InputRange
 from sluice_monitor.performance.labels import TOO_FEW_LABELS, Gap, Labels, Sample
+from sluice_monitor.performance.objective import ObjectiveCheck, ObjectiveState
+from sluice_monitor.performance.plan import Plan, build_plan
 from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import find_calibration
 from sluice_monitor.performance.segments import Segments, add_segment_decay
+from sluice_monitor.performance.selection import check_selection
 
 NO_HOLDOUT: Final = Gap(
     "NoHoldout",
@@ -53,6 +60,17 @@ class PerformanceState(BaseModel):
     decay: AlarmState = AlarmState()
     shift: AlarmState = AlarmState()
     segments: Segments = Segments()
+    objective: ObjectiveState = ObjectiveState()
+
+    def hand_over(self, revision: str) -> "PerformanceState":
+        """Return the state for the successor of this revision, which has only the anchors."""
+        reported = {*self.objective.reported, *([Kind.LOSS] if self.decay.alarm else [])}
+        anchors = self.objective.anchors.hand_over(revision, reported)
+        return PerformanceState(objective=ObjectiveState(anchors=anchors))
+
+    def restart(self) -> "PerformanceState":
+        """Return the state for a new reference, which has only the anchors."""
+        return PerformanceState(objective=ObjectiveState(anchors=self.objective.anchors))
 
     def add_replay(self, summary: Summary, seconds: float) -> "PerformanceState":
         """Record that the rows of a summary are history that covers this much new event time."""
@@ -66,6 +84,7 @@ class PerformanceReport:
     findings: tuple[Finding, ...]
     figure: FigureStatus | None
     segments: tuple[MonitoredSegment, ...] = ()
+    measures: tuple[FigureStatus, ...] = ()
 
 
 def update_performance(
@@ -76,6 +95,8 @@ def update_performance(
     labelled: Sequence[LabelledAnswer],
 ) -> PerformanceState:
     """Return the state updated with new predictions and labels. Either may be empty."""
+    plan, counted_until = build_plan(reference), state.answers.latest_at
+    objective = _prepare_objective(state, reference, plan, summary)
     if summary.rows:
         state = _add_answers(state, reference, spec, summary)
     answers, labels, segments = state.answers, state.labels, state.segments
@@ -83,33 +104,39 @@ def update_performance(
         labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
         segments = segments.add(reference, labelled, answers.latest_at)
     labels = labels.admit_selected(answers.arrivals, spec)
-    state = state.model_copy(update={"labels": labels})
-    # labels can arrive before the summary that has their event times
-    if not (labelled or state.replays.includes(summary)):
+    state = state.model_copy(update={"labels": labels, "objective": objective})
+    # labels can arrive before the summary that has their event times and predicted classes
+    is_awaited = summary.rows and labels.history.ends.max(initial=0) > counted_until
+    if not (labelled or is_awaited or state.replays.includes(summary)):
         return state
-    sample = labels.select_sample(reference, spec, state.answers.history)
+    sample = _select_sample(state, reference, spec, plan)
+    if (evidence := _build_evidence(state, reference, spec, sample, plan)) is None:
+        return state
     decay, shift = state.decay, state.shift
-    if not sample.gap and (evidence := _build_evidence(state, reference, spec, sample)):
+    if not sample.gap:
         decay = evidence.compare_losses().update(decay)
         shift = evidence.compare_outcomes().update(shift)
         segments = segments.update_alarms(reference, evidence)
-    return state.model_copy(update={"decay": decay, "shift": shift, "segments": segments})
+    check = ObjectiveCheck(state=objective, plan=plan, sample=sample, evidence=evidence)
+    return state.model_copy(
+        update={"decay": decay, "shift": shift, "segments": segments, "objective": check.update()}
+    )
 
 
 def report_performance(
     state: PerformanceState, reference: Reference, spec: Monitor
 ) -> PerformanceReport:
     """Return the current findings and metrics."""
-    sample = state.labels.select_sample(reference, spec, state.answers.history)
+    plan = build_plan(reference)
+    sample = _select_sample(state, reference, spec, plan)
+    fair = History() if sample.has_only_positives else sample.history
     is_classifier = bool(reference.contract.classes)
     figure = FigureStatus(
         name="accuracy" if is_classifier else "mae",
-        measured=state.replays.add_event_times(
-            list_measured(sample.history, is_classifier=is_classifier)
-        ),
+        measured=state.replays.add_event_times(list_measured(fair, is_classifier=is_classifier)),
         message=explain_no_estimate(reference),
     )
-    evidence = _build_evidence(state, reference, spec, sample)
+    evidence = _build_evidence(state, reference, spec, sample, plan)
     if evidence is None:
         findings = _report_gaps(NO_HOLDOUT)
         return PerformanceReport(findings=findings, figure=figure if figure.measured else None)
@@ -117,6 +144,10 @@ def report_performance(
         decay, shift = _judge_incomplete(evidence, sample.gap)
     else:
         decay, shift = _judge(state, evidence, sample.note)
+    check = ObjectiveCheck(state=state.objective, plan=plan, sample=sample, evidence=evidence)
+    decay = check.add_to(decay, has_recovered=bool(state.decay.cleared_at))
+    if decay.alarm is False and (pause := state.labels.check_pause(state.answers.latest_at)):
+        decay = _report_gap(Signal.DECAY, pause)
     doubt = _doubt_segments(state, evidence, sample)
     segments = state.segments.report(reference, None if sample.gap else evidence, doubt)
     outside = state.input_range.explain_excess(reference, spec.ignore_columns)
@@ -125,6 +156,7 @@ def report_performance(
     return PerformanceReport(
         findings=(add_segment_decay(decay, segments, evidence), shift),
         segments=tuple(one.status for one in segments),
+        measures=check.list_figures(),
         figure=FigureStatus(
             name=figure.name,
             expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
@@ -133,6 +165,26 @@ def report_performance(
             message=figure.message or withheld or _doubt_estimate(state, evidence, shift),
         ),
     )
+
+
+def _select_sample(
+    state: PerformanceState, reference: Reference, spec: Monitor, plan: Plan
+) -> Sample:
+    sample = state.labels.select_sample(reference, spec, state.answers.history)
+    return check_selection(sample, plan, state.objective.predicted)
+
+
+def _prepare_objective(
+    state: PerformanceState, reference: Reference, plan: Plan, summary: Summary
+) -> ObjectiveState:
+    """Count the predicted classes, and drop the anchors of another task."""
+    anchors, predicted = state.objective.anchors, state.objective.predicted
+    if anchors.task != (task := f"{plan.objective.goal} {reference.contract.target}"):
+        anchors = Anchors(task=task)
+    if summary.rows and (counts := plan.count_groups(reference, summary)) is not None:
+        predicted = predicted.discard_future(max(summary.end, state.answers.latest_at))
+        predicted = predicted.add(np.array([summary.end]), counts)
+    return state.objective.model_copy(update={"anchors": anchors, "predicted": predicted})
 
 
 def _add_answers(
@@ -145,10 +197,11 @@ def _add_answers(
 
 
 def _build_evidence(
-    state: PerformanceState, reference: Reference, spec: Monitor, sample: Sample
+    state: PerformanceState, reference: Reference, spec: Monitor, sample: Sample, plan: Plan
 ) -> Evidence | None:
     if reference.performance is None:
         return None
+    has_measures = bool(plan.measures[1:] or state.objective.anchors.earlier)
     return Evidence(
         history=sample.history,
         holdout=reference.performance,
@@ -157,7 +210,7 @@ def _build_evidence(
         uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
         batches=state.labels.batches,
         replays=state.replays,
-        has_segments=bool(reference.segments),
+        parts=1 + bool(reference.segments) + has_measures,
     )
 
 

@@ -62,13 +62,12 @@ class Evidence:
     batches: History = field(default_factory=History)
     """See `Labels.batches`."""
     replays: Replays = field(default_factory=Replays)
-    has_segments: bool = False
-    """Whether the tests of segments take half of `DECAY_SHARE`."""
+    parts: int = 1
+    """Equal parts of `DECAY_SHARE`: for the loss, for any segments, and for any other measures."""
 
     def compare_losses(self) -> Comparison:
         """Compare the capped losses with those of the hold-out."""
         holdout, losses = self.holdout, self._means[:, [CAPPED]]
-        share = DECAY_SHARE / 2 if self.has_segments else DECAY_SHARE
         return Comparison(
             history=self.history,
             excess=losses - holdout.capped_loss,
@@ -77,7 +76,7 @@ class Evidence:
             expected_variances=holdout.variance,
             baseline_errors=np.sqrt(holdout.variance * (1 / holdout.rows + self.shared_variance)),
             correlations=self.correlations[:, :1],
-            false_alarms=share * self.spec.false_alarms_per_month,
+            false_alarms=DECAY_SHARE / self.parts * self.spec.false_alarms_per_month,
             least_periods=self._batch_periods,
             least_seconds=self._batch_sums[:, 1],
             ceilings=self._compute_ceilings(np.array([0]), holdout.variance),
@@ -116,8 +115,8 @@ class Evidence:
         if self.calibration.classes:
             name, label = "accuracy", "Accuracy"
         said = (
-            f"{label} is {self._format_loss(loss)} on the latest {rows:,.0f} labels"
-            f"{self._describe_last_point(rows)}, and was {self._format_loss(usual)} on the hold-out"
+            f"{label} is {self.format_loss(loss)} on the latest {rows:,.0f} labels"
+            f"{self._describe_last_point(rows)}, and was {self.format_loss(usual)} on the hold-out"
         )
         growth = float((loss - usual) / (usual or self.holdout.cap / self.holdout.rows))
         if not shown and self.holdout.is_outdated:
@@ -254,7 +253,8 @@ class Evidence:
         is_day = np.cumsum(self.history.rows)[:, None] >= self._period_rows[-1]
         return np.where(is_day, FAR_FACTOR * worst, np.inf)
 
-    def _format_loss(self, loss: float) -> str:
+    def format_loss(self, loss: float) -> str:
+        """Format a loss as an accuracy or as an error."""
         return f"{1 - loss:.2%}" if self.calibration.classes else f"{loss:.4g}"
 
     def _describe_last_point(self, rows: float) -> str:
@@ -262,7 +262,7 @@ class Evidence:
         last = self.history.merge_to_points().sums[-1]
         if round(last[ROWS]) == round(rows):
             return ""
-        loss = self._format_loss(last[LOSS] / last[ROWS])
+        loss = self.format_loss(last[LOSS] / last[ROWS])
         return f" ({loss} in the last measured window, of {last[ROWS]:,.0f})"
 
     def _find_score(self, alarm: Alarm | None, apart: Floats) -> int:

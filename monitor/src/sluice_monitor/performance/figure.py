@@ -17,7 +17,7 @@ def list_measured(labels: History, *, is_classifier: bool) -> tuple[Measurement,
         return ()
     losses = points.sums[:, LOSS] / rows
     if is_classifier:
-        return _list_accuracies(points, losses, rows)
+        return list_accuracies(points, losses, rows)
     variances = np.maximum(points.sums[:, LOSS_SQUARES] / rows - losses**2, 0)
     return _list_errors(points, losses, np.sqrt(variances / np.maximum(rows - 1, 1)))
 
@@ -34,10 +34,10 @@ def list_estimated(estimates: History, evidence: Evidence) -> tuple[Measurement,
     # the effective sample size for this error; if the error is 0, use the rows of both sides
     rows, variances = points.rows / (1 + points.sums[:, UNCERTAINTY]), losses * (1 - losses)
     np.divide(variances, errors**2, out=rows, where=(variances > 0) & (errors > 0))
-    return _list_accuracies(points, losses, rows)
+    return list_accuracies(points, losses, rows)
 
 
-def _list_accuracies(points: History, losses: Floats, rows: Floats) -> tuple[Measurement, ...]:
+def list_accuracies(points: History, losses: Floats, rows: Floats) -> tuple[Measurement, ...]:
     """Return accuracies with their confidence intervals.
 
     Source: Wilson (1927), the score interval of a proportion.

@@ -15,6 +15,7 @@ from sluice_package.variation import DAY
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import (
     MINOR_FACTOR,
+    MONTH,
     Alarm,
     AlarmState,
     Comparison,
@@ -22,7 +23,7 @@ from sluice_monitor.performance.alarm import (
     select_alarming,
     share_variance,
 )
-from sluice_monitor.performance.history import INTERVAL_ERRORS, MIN_ROWS, History
+from sluice_monitor.performance.history import INTERVAL_ERRORS, MAX_DAYS, MIN_ROWS, History
 from sluice_monitor.performance.scores import MAX_NUMBER
 
 ROWS, VALUE, SQUARES, PERIODS = range(4)
@@ -48,6 +49,8 @@ class KpiState(BaseModel):
     """A large decline that is not yet proven."""
     past: tuple[float, ...] = ()
     """The baseline, frozen during an alarm so that a lasting decline never becomes the norm."""
+    anchor: tuple[float, ...] = ()
+    """The best baseline of a full history, so that a slow decline never becomes the norm."""
     is_unreadable: bool = False
     """Whether the latest values were too large to sum."""
 
@@ -69,6 +72,9 @@ def update_kpi(
     history = state.history.discard_future(answered_at).add(times, sums)
     usual = _get_usual(state).discard_future(answered_at).add(times, sums * (not state.past))
     pasts = np.array([state.past]) if state.past else _list_pasts(usual)
+    anchor = state.anchor
+    if not state.past:
+        anchor, pasts = _apply_anchor(anchor, pasts, usual, kpi)
     comparison = _compare(history, pasts, kpi, false_alarms)
     decline, kept = comparison.update(state.decline), usual.sums.copy()
     past, suspect = state.past if decline.alarm else (), None
@@ -86,6 +92,7 @@ def update_kpi(
         decline=decline,
         suspect=suspect,
         past=past,
+        anchor=anchor,
     )
 
 
@@ -129,6 +136,27 @@ def _list_pasts(usual: History) -> Floats:
     pasts = pasts[earlier - 1]
     pasts[earlier == 0, ROWS] = 1
     return np.asarray(pasts)
+
+
+def _apply_anchor(
+    anchor: tuple[float, ...], pasts: Floats, usual: History, kpi: MonitoredKpi
+) -> tuple[tuple[float, ...], Floats]:
+    """Return the new anchor, and the baselines with it for stretches of a month or more."""
+    sign = 1 if kpi.better is Direction.HIGHER else -1
+    is_full = len(np.unique(usual.starts // DAY)) >= MAX_DAYS and pasts[0, ROWS] >= MIN_ROWS
+    if is_full and (not anchor or _bound(pasts[0], sign) > _bound(np.array(anchor), sign)):
+        anchor = tuple(pasts[0].tolist())
+    if not anchor:
+        return anchor, pasts
+    is_long = usual.starts <= usual.ends[0] - MONTH
+    is_better = sign * (anchor[VALUE] - pasts[:, VALUE]) > 0
+    return anchor, np.where((is_long & is_better)[:, None], anchor, pasts)
+
+
+def _bound(past: Floats, sign: int) -> float:
+    """Return a baseline's worse confidence limit, which one huge value cannot improve."""
+    error = np.sqrt(_compute_variances(past[None]).item() / past[ROWS])
+    return float(sign * past[VALUE] - INTERVAL_ERRORS * error)
 
 
 def _compare(history: History, pasts: Floats, kpi: MonitoredKpi, false_alarms: float) -> Comparison:

@@ -11,9 +11,11 @@ from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY, HOUR
 
+from sluice_monitor.arrays import Array
 from sluice_monitor.performance.arrivals import Arrivals
 from sluice_monitor.performance.delays import Delays
 from sluice_monitor.performance.history import MIN_ROWS, History
+from sluice_monitor.performance.plan import Plan, build_plan
 from sluice_monitor.performance.scores import (
     EXPECTED,
     OBSERVED,
@@ -50,6 +52,12 @@ class Sample(NamedTuple):
     gap: Gap | None = None
     note: str = ""
     """Describes what was excluded or weighted."""
+    measures: History = History()
+    """The sums of `Plan.score` in the same windows."""
+    bias: Gap | None = None
+    """Why `measures` cannot be evaluated."""
+    has_only_positives: bool = False
+    """Whether the labels represent only the class of interest, which is enough for its recall."""
 
 
 class Labels(BaseModel):
@@ -61,6 +69,9 @@ class Labels(BaseModel):
     """The columns of `scores` twice: for ordinary rows, then for rows selected for review."""
     batches: History = History()
     """Batch labels and the seconds that they represent, in the same windows as `history`."""
+    measures: Array = np.zeros((0, 0))
+    """The columns of `Plan.score` twice, like those of `history` and for the same windows."""
+    layout: tuple[str, ...] = ()
     delays: Delays = Delays()
     arrived_at: float = 0
     longest_pause: float = 0
@@ -74,14 +85,24 @@ class Labels(BaseModel):
         times = np.array([one.at for one in new], dtype=np.float64)
         is_fair = np.array([not one.is_selected for one in new])
         arrived_at = max(now, times.max())
-        history = self.history.discard_future(arrived_at) if now else self.history
+        plan = build_plan(reference)
+        further = plan.score(new)
+        known = self.measures
+        if self.layout != plan.layout or len(known) != len(self.history.rows):
+            known = np.zeros((len(self.history.rows), 2 * further.shape[1]))
+        history = self.history.model_copy(update={"sums": np.hstack([self.history.sums, known])})
+        history = history.discard_future(arrived_at) if now else history
         behind = np.maximum(history.ends[history.rows > 0].max(initial=0) - times, 0)
-        both = np.hstack([sums * is_fair[:, None], sums * ~is_fair[:, None]])
+        parts = [one * mask[:, None] for one in (sums, further) for mask in (is_fair, ~is_fair)]
+        history = history.add(times, np.hstack(parts))
+        both, measures = np.hsplit(history.sums, [2 * sums.shape[1]])
         pause = now - self.arrived_at if self.arrived_at else 0
         batches = self.batches.discard_future(arrived_at) if now else self.batches
         paces = arrivals.find_paces(times)
         return Labels(
-            history=history.add(times, both),
+            history=history.model_copy(update={"sums": both}),
+            measures=measures,
+            layout=plan.layout,
             batches=batches.add(times, np.column_stack([paces > 0, paces])),
             delays=self.delays.add(kinds[is_fair], behind[is_fair]),
             arrived_at=arrived_at,
@@ -104,9 +125,10 @@ class Labels(BaseModel):
             arrivals.compute_shares(history, one[:, ROWS]) for one in (selected, fair)
         )
         most = (1 + (spec.review.unsure if spec.review else 0)) / 2
-        moved = selected * ((chosen + others >= NEARLY_ALL) | (chosen > most))[:, None]
-        history = history.model_copy(update={"sums": np.hstack([fair + moved, selected - moved])})
-        return self.model_copy(update={"history": history})
+        is_moved = (chosen + others >= NEARLY_ALL) | (chosen > most)
+        history = history.model_copy(update={"sums": _admit(history.sums, is_moved)})
+        measures = _admit(self.measures, is_moved) if len(self.measures) else self.measures
+        return self.model_copy(update={"history": history, "measures": measures})
 
     def check_pause(self, now: float) -> Gap | None:
         """Return a gap if labels have stopped while predictions continue."""
@@ -133,15 +155,47 @@ class Labels(BaseModel):
         weighted = _describe_weights(selected[:, ROWS], weights)
         if gap := _check_readable(whole, reference):
             return Sample(History(), gap)
+        plan = build_plan(reference)
+        if positives := self._select_positives(plan, whole, unlabelled):
+            return positives
         if gap := _check_classes(history, reference, unlabelled):
             return Sample(History(), gap.add_note(weighted))
-        history = history.select(~_is_unreadable(history.sums) | (history.rows < MISSED_LABELS))
+        is_readable = ~_is_unreadable(history.sums, reference)
+        history = history.select(is_readable | (history.rows < MISSED_LABELS))
         note = f"{weighted} {_describe_unreadable(whole, reference)}".strip()
         if history.rows.sum() < MIN_ROWS:
             few = _describe_few(history.rows.sum(), selected[:, ROWS].sum())
             return Sample(history, few.add_note(note))
         wait = self.delays.compute_wait() if unlabelled > 0 else 0
-        return _select_settled(history, wait, note) if wait else Sample(history, note=note)
+        sample = _select_settled(history, wait, note) if wait else Sample(history, note=note)
+        return sample._replace(measures=self._select_measures(plan, sample.history, weights))
+
+    def _select_measures(self, plan: Plan, windows: History, weights: Floats) -> History:
+        if not plan.measures or self.layout != plan.layout:
+            return History()
+        fair, selected = np.hsplit(self.measures, 2)
+        sums = self.history.model_copy(update={"sums": fair + weights[:, None] * selected})
+        return sums.select(np.isin(sums.starts, windows.starts) & (sums.rows > 0))
+
+    def _select_positives(self, plan: Plan, whole: History, unlabelled: float) -> Sample | None:
+        """Return a sample for recall if only the class of interest is reported."""
+        recall, weights = plan.recall, np.ones(len(whole.rows))
+        if recall is None or unlabelled <= 0:
+            return None
+        sums = self._select_measures(plan, whole, weights)
+        rows, positives = sums.rows.sum(), plan.select(sums, recall).rows.sum()
+        is_minority = 2 * recall.rows < plan.measures[0].rows and unlabelled > rows
+        expected_others = rows * (1 - recall.rows / plan.measures[0].rows)
+        if expected_others < MISSED_LABELS or positives < rows * (NEARLY_ALL if is_minority else 1):
+            return None
+        settled = whole.select(whole.ends <= whole.ends[0] - self.delays.compute_wait())
+        gap = Gap(
+            "MissingClass",
+            f"{positives:,.0f} of {rows:,.0f} labels are of class {recall.subject!r}, so only its"
+            " recall can be checked. Submit labels for all classes to check more.",
+        )
+        measures = self._select_measures(plan, settled, weights)
+        return Sample(settled, gap, measures=measures, has_only_positives=True)
 
 
 def format_span(seconds: float) -> str:
@@ -149,6 +203,12 @@ def format_span(seconds: float) -> str:
     units = ((DAY, "days"), (HOUR, "hours"), (60, "minutes"))
     size, name = next((one for one in units if seconds >= 2 * one[0]), (1, "seconds"))
     return f"{seconds / size:.0f} {name}"
+
+
+def _admit(sums: Floats, is_moved: np.ndarray) -> Floats:
+    fair, selected = np.hsplit(sums, 2)
+    moved = selected * is_moved[:, None]
+    return np.hstack([fair + moved, selected - moved])
 
 
 def _weigh_selected(fair: History, selected: Floats, answers: History, random: float) -> Floats:
@@ -191,13 +251,15 @@ def _select_settled(history: History, wait: float, note: str) -> Sample:
     return Sample(settled, note=f"{note} {why}".strip())
 
 
-def _is_unreadable(sums: Floats) -> np.ndarray:
-    return np.asarray(2 * sums[..., UNREADABLE] > sums[..., ROWS])
+def _is_unreadable(sums: Floats, reference: Reference) -> np.ndarray:
+    """A class that the model lacks is an error, unless its share suggests a wrong format."""
+    limit = NEARLY_ALL if reference.contract.classes else 1 / 2
+    return np.asarray(sums[..., UNREADABLE] > limit * sums[..., ROWS])
 
 
 def _check_readable(history: History, reference: Reference) -> Gap | None:
     latest = history.select_latest(MIN_ROWS).sums.sum(axis=0)
-    if not _is_unreadable(latest):
+    if not _is_unreadable(latest, reference):
         return None
     what = (
         "classes of the model"

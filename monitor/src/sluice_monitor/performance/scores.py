@@ -47,8 +47,8 @@ def score_answers(reference: Reference, answers: Sequence[LabelledAnswer]) -> Sc
         cells, kinds = calibration.place_confidences(said, confidences), 2 * outcomes + (losses > 0)
         has_cell = np.isfinite(confidences) | (calibration.levels == 1)
     else:
-        predicted = np.array([_parse_number(one.prediction) for one in answers])
-        errors = np.array([_parse_number(one.label) for one in answers]) - predicted
+        predicted = np.array([parse_number(one.prediction) for one in answers])
+        errors = np.array([parse_number(one.label) for one in answers]) - predicted
         is_unreadable, outcomes = np.isnan(errors), (errors > 0).astype(np.intp)
         losses, has_cell = np.abs(np.nan_to_num(errors)), ~is_unreadable
         cells, kinds = calibration.place_numbers(predicted), 2 * outcomes
@@ -68,7 +68,8 @@ def score_answers(reference: Reference, answers: Sequence[LabelledAnswer]) -> Sc
     return Scores(sums, kinds)
 
 
-def _parse_number(text: str) -> float:
+def parse_number(text: str) -> float:
+    """Return the number, or NaN if the text is not a number that can be summed."""
     try:
         number = float(text)
     except ValueError:

@@ -129,7 +129,7 @@ def test_a_bad_day_is_no_alarm_where_the_holdout_had_such_days(rng, has_times):
 @pytest.mark.slow
 def test_bad_weekends_are_learned_from_the_labels(rng):
     watch = Watch(build_reference(draw_classes(rng, 20_000, flipped=0.25 * 2 / 7)))
-    days = (draw_classes(rng, 2000, flipped=0.25 * (day % 7 > 4)) for day in range(42))
+    days = (draw_classes(rng, 2500, flipped=0.25 * (day % 7 > 4)) for day in range(42))
     alarms = [watch.play(day, DAY)[0] for day in days]
     assert (any(alarms[:7]), any(alarms[10:])) == (True, False)
 

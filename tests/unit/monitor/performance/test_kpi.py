@@ -93,3 +93,9 @@ def test_values_that_are_all_the_same_have_no_interval():
 def test_a_large_decline_of_a_noisy_metric_is_not_reported_as_healthy():
     last = play([0.4, 0.3, 0.2] * 7 + [0.14], DAY)[1][-1]
     assert (last.alarm, last.reason) == (None, "NotProven")
+
+
+@pytest.mark.parametrize(("last", "alarm"), [(0.5, False), (0.4, True)])
+def test_a_decline_that_is_slower_than_the_history_is_long_is_an_alarm(last, alarm):
+    _, findings = play(np.linspace(0.5, last, 400), DAY)
+    assert findings[-1].alarm is alarm

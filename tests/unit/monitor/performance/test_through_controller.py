@@ -129,3 +129,15 @@ def test_decay_reopens_an_acknowledged_incident_and_alerts_once_more(model):
 def test_an_incident_that_opens_with_decay_alerts_only_once(model):
     serve(model, 3, wrong=200, age=1)
     assert (model.incidents[0].status.signals[0], read_decay_label(model)) == ("Decay", "")
+
+
+@pytest.mark.slow
+def test_small_losses_over_revisions_open_an_incident_that_names_the_anchor(model):
+    for number, wrong in enumerate([90, 98, 106, 115, 125], start=2):
+        model.promote(f"v{number}")
+        holdout = HoldoutPerformance.from_accuracy(1 - wrong / 300, 50_000, None)
+        model.put_reference(model.reference.model_copy(update={"performance": holdout}))
+        serve(model, 5, wrong=wrong, sales=0)
+    (incident,) = model.incidents
+    assert [one.name for one in incident.status.causes] == ["accuracy since v2"]
+    assert all(figure in incident.status.summary for figure in ("58.33%", "70.00%"))

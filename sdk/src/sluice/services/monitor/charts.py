@@ -15,7 +15,17 @@ MAX_BINS: Final = 26
 _YEARS: Final = range(1800, 3000)
 """The margins of an axis must stay within the years that Python can format."""
 _MINUTE, _HOUR = 60, 3600
-_TITLES: Final = {"accuracy": "Accuracy", "mae": "Mean absolute error"}
+_TITLES: Final = {
+    "accuracy": "Accuracy",
+    "mae": "Mean absolute error",
+    "total-ratio": "Predicted / true total",
+}
+_CLASS_TITLES: Final = {
+    "recall": "Recall of class",
+    "precision": "Precision of class",
+    "calibration-high": "Predicted / observed, higher probabilities of class",
+    "calibration-low": "Predicted / observed, lower probabilities of class",
+}
 
 
 def chart_bins(column: ColumnStatus) -> Bars | None:
@@ -106,13 +116,20 @@ def chart_figure(figure: FigureStatus, incidents: Sequence[Incident]) -> Chart:
             lines.append(line)
             bands.append(Band(label=interval, points=bounds, colour=colour))
     return Chart(
-        title=_TITLES.get(figure.name, figure.name),
+        title=_format_title(figure.name),
         lines=lines,
         bands=bands,
         levels=[] if figure.expected is None else [Rule(label="Expected", at=figure.expected)],
         marks=[] if is_replay else _mark_incidents(incidents),
         x_label="Event time (UTC)" if is_replay else "Time (UTC)",
     )
+
+
+def _format_title(name: str) -> str:
+    kind, _, subject = name.partition(":")
+    if subject and kind in _CLASS_TITLES:
+        return f"{_CLASS_TITLES[kind]} {subject}"
+    return _TITLES.get(name, name)
 
 
 def _is_one_replay(points: Sequence[Measurement]) -> bool:

@@ -116,13 +116,13 @@ def _format_column(column: ColumnStatus, importance: str) -> Row:
 
 
 def list_figures(status: MonitorStatus) -> list[FigureStatus]:
-    """Return the accuracy or error metric, and the business metrics."""
-    return [figure for figure in (status.performance, *status.kpis) if figure]
+    """Return the objective's measures, the accuracy or error, and the business metrics."""
+    return [figure for figure in (*status.measures, status.performance, *status.kpis) if figure]
 
 
 def format_figures(status: MonitorStatus) -> list[Row]:
     """Return rows with the latest value of each metric."""
-    rows = []
+    rows = [_format_latest(one.name, one.measured, one.expected) for one in status.measures]
     if figure := status.performance:
         rows.append(_format_latest(f"{figure.name}, measured", figure.measured, figure.expected))
         rows.append(_format_latest(f"{figure.name}, estimated", figure.estimated, figure.expected))
