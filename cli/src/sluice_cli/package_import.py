@@ -23,6 +23,7 @@ def import_and_print(
     if len(dict(filled)) < len(filled):
         raise typer.BadParameter(NAMED_TWICE)
     typed |= {name: _split(typed[name]) for name in _LISTS}
+    typed["costs"] = dict(parse_pairs(typed["costs"], "--cost", "ERROR")) or None
     try:
         settings = ImportSettings(source=source | {"path": data}, fills=dict(filled), **typed)
     except UsageError as error:

@@ -13,6 +13,9 @@ from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
 from sluice_package.holdout import HoldoutPerformance
+from sluice_package.objective import (
+    Objective,
+)
 from sluice_package.portable.output_rule import OutputRule
 from sluice_package.segments import SegmentColumn
 
@@ -67,6 +70,14 @@ class RocCurve(ReportModel):
     true_positive_rate: tuple[float, ...]
     thresholds: tuple[float, ...]
     """The first threshold is just above the highest score, so all are finite."""
+
+
+class ThresholdPoint(ReportModel):
+    """The precision and recall of the class of interest at one threshold."""
+
+    threshold: float
+    precision: float
+    recall: float
 
 
 class CalibrationBin(ReportModel):
@@ -199,6 +210,14 @@ class ChampionResult(StrEnum):
     """The comparison proves nothing, and does not keep the model from being registered."""
 
 
+class Loss(ReportModel):
+    """One respect in which a model is clearly behind the champion."""
+
+    reason: str
+    is_harm: bool = False
+    """Whether it rejects the model. Other losses may be trade-offs, which a rollout decides."""
+
+
 class Comparison(ReportModel):
     """The paired comparison with the champion on the same rows."""
 
@@ -221,6 +240,8 @@ class Comparison(ReportModel):
     """How the interval was computed."""
     basis: str | None = Field(default=None, exclude_if=_is_absent)
     """How the comparison was kept fair, if the champion may have seen rows of the hold-out."""
+    losses: tuple[Loss, ...] = Field(default=(), exclude=True)
+    """The losses by the champion's objective. An evaluation stores them as a check."""
 
     def describe(self) -> str:
         """Return both figures, the outcome and the basis of the comparison."""
@@ -315,6 +336,14 @@ class FeatureSelection(ReportModel):
         return tuple(one.column for one in self.columns if not one.kept)
 
 
+class TunedThreshold(ReportModel):
+    """The result of `target.threshold: auto` for one fit."""
+
+    rule: OutputRule | None = None
+    """The positive class and its threshold. None if the model has no probabilities."""
+    warning: str = ""
+
+
 class Refit(ReportModel):
     """Records that the packaged model is a second fit, which includes the hold-out."""
 
@@ -380,13 +409,18 @@ class Evaluation(ReportModel):
     """The rows of the evaluated fit. None if the table was split in memory."""
     segments: tuple[SegmentColumn, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The groups of `slices` and `protected`, in the form in which servers assign rows to them."""
+    objective: Objective | None = Field(default=None, exclude_if=_is_absent)
+    """What the model is for. A package stores it in a separate file."""
+    thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=lambda value: not value)
+    """The report's curve for a binary classifier with probabilities. A package omits it."""
 
     @property
     def notes(self) -> tuple[str, ...]:
         """Sentences that are needed to interpret the figures."""
         refit = [self.refit.describe(may_be_sampled=bool(self.sample))] if self.refit else []
         sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
-        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes))
+        goal = [f"The objective is to {self.objective.describe()}."] if self.objective else []
+        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *goal)
 
     @property
     def accepted(self) -> bool:

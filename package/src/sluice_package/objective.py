@@ -76,6 +76,22 @@ class Objective(BaseModel):
     has_total: bool = False
     """Whether the target is never negative, so that the sum of the predictions is meaningful."""
 
+    def describe(self) -> str:
+        """Return the goal and its measures as a phrase for reports."""
+        total = " and the predicted total" if self.has_total else ""
+        text = {
+            Goal.DETECT: f"detect the class {self.positive!r}, measured by recall and precision",
+            Goal.CLASSIFY: "classify, measured by accuracy and the recall of each class",
+            Goal.SCORE: f"score the class {self.positive!r}, measured by Brier score and ranking",
+            Goal.AMOUNT: f"estimate an amount, measured by {self.loss or 'squared'} error{total}",
+        }[self.goal]
+        if self.costs is None:
+            return text
+        return (
+            f"{text}; missing a row of the class {self.positive!r} costs "
+            f"{self.costs.false_negative:g}, and a false alarm costs {self.costs.false_positive:g}"
+        )
+
 
 def read_objective(package: "ModelPackage") -> Objective:
     """Return the stored objective, or infer it if the package has none.

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from sluice_components.parameter import pack
 from sluice_components.project.config import (
+    AUTO,
     Metric,
     Project,
     RegressionMetric,
@@ -62,6 +63,7 @@ def build_arguments(project: Project) -> TaskArguments:
             _select_sections(whole, "features", "estimator", "seed")
             | {"target": target}
             | _ask_for_intervals(project)
+            | _ask_for_threshold(project)
             | (_name_owner(project) if project.features.select else {})
         ),
         search=pack(_ask_for_search(project)),
@@ -73,7 +75,7 @@ def build_arguments(project: Project) -> TaskArguments:
                 "features": list(project.features.names),
                 "numeric": list(project.features.numeric),
             }
-            | _select_sections(whole, "time", "refit")
+            | _select_sections(whole, "time", "refit", "objective")
             | _format_output_rule(project.output_rule)
             | _name_views(project)
             | _name_replaced(project)
@@ -108,9 +110,23 @@ def _ask_for_search(project: Project) -> dict[str, Any]:
     usual = RegressionMetric.R2 if project.task is Task.REGRESSION else Metric.ROC_AUC
     tune = tune.model_copy(update={"metric": tune.metric or usual})
     search = {"tune": as_parameter(tune)} | _format_output_rule(project.output_rule)
+    return search | _describe_folds(project)
+
+
+def _ask_for_threshold(project: Project) -> dict[str, Any]:
+    """Return the fields of a `ThresholdPlan`, if training chooses the threshold."""
+    if project.target.threshold != AUTO:
+        return {}
+    stated = as_parameter(project.target) | as_parameter(project).get("objective", {})
+    wanted = _select_sections(stated, "positive", "goal", "costs")
+    return {"threshold": wanted | _describe_folds(project)}
+
+
+def _describe_folds(project: Project) -> dict[str, Any]:
+    """Return the time or group columns that cross-validation must respect."""
     if not isinstance(project.split, TemporalSplit):
-        return search | _name_owner(project)
-    return search | {"time": project.time, "gap": project.split.gap.total_seconds()}
+        return _name_owner(project)
+    return {"time": project.time, "gap": project.split.gap.total_seconds()}
 
 
 def _format_output_rule(rule: OutputRule) -> dict[str, Any]:

@@ -207,6 +207,7 @@ class _Remake:
             interval=self._facts.get("interval"),
             search={"text": json.dumps(search)} if search else None,
             selection=self._facts.get("selection"),
+            tuned=self._facts.get("threshold"),
         )
         for name, then in self._recorded.metrics.get("metrics", {}).items():
             now = found.metrics.get(name)
@@ -232,9 +233,10 @@ class _Remake:
         # In a process that has already loaded the model, its pickle would have different bytes.
         ignore_interrupt = signal.signal, (signal.SIGINT, signal.SIG_IGN)
         with ProcessPoolExecutor(1, get_context("spawn"), *ignore_interrupt) as process:
-            self.digest = process.submit(package_plain, *arguments).result()["digest"]
+            made = process.submit(package_plain, *arguments, tuned=self._facts.get("threshold"))
+            self.digest = made.result()["digest"]
         then, now = self._recorded.contract, ModelPackage.open(paths["package"]).contract
-        for part in ("input", "target", "classes"):
+        for part in ("input", "target", "classes", "threshold"):
             if getattr(then, part) != getattr(now, part):
                 yield f"the contract has a different `{part}`"
 

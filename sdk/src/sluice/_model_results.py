@@ -113,6 +113,7 @@ class ModelImport:
         metrics: The metrics on the sample. Empty if the sample has no target.
         inputs: The names of the inputs.
         unused: The columns of the sample that are neither an input nor the target.
+        champion: The comparison with the champion. Empty without a champion or a target.
     """
 
     folder: Path
@@ -120,6 +121,7 @@ class ModelImport:
     metrics: Mapping[str, float] = field(repr=False, compare=False)
     inputs: tuple[str, ...] = field(repr=False)
     unused: tuple[str, ...] = field(repr=False)
+    champion: str = field(default="", repr=False, compare=False)
     _version: ModelVersion | None = field(repr=False)
 
     @property

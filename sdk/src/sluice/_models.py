@@ -30,6 +30,7 @@ ModelReference = ModelVersion | PathLike
 _ARGUMENTS: Final = {
     **{f"--{name}": name for name in ("data", "target", "features", "classes", "regression")},
     **{f"--{name}": name for name in ("personal", "fill", "registry", "to", "alias", "workspace")},
+    "--objective": "objective",
     "--from": "model",
     "--answer": "output",
     "--keep-missing": "keep_missing",
@@ -89,6 +90,8 @@ class Models(ClientBase):
         *,
         name: str = "",
         target: str = "",
+        objective: str = "",
+        costs: Mapping[str, float] | None = None,
         features: Sequence[str] = (),
         classes: Sequence[object] = (),
         regression: bool = False,
@@ -114,7 +117,10 @@ class Models(ClientBase):
             data: A sample of rows like those in production, as an in-memory table, a path or a URL.
                 Monitoring uses it as the reference, so it must not contain training rows.
             name: The name under which the package is registered.
-            target: The label column, if the sample has one.
+            target: The label column, if the sample has one. The model is then compared with the
+                champion, and a loss causes a warning.
+            objective: `detect`, `classify`, `score` or `amount`. By default, it is inferred.
+            costs: The costs of errors, such as `{"false_positive": 1, "false_negative": 20}`.
             features: The inputs in order, if the model does not name them.
             classes: The class names, in the model's order.
             regression: Whether the model predicts numbers instead of classes.
@@ -161,6 +167,8 @@ class Models(ClientBase):
                 model=to_location(model, "model"),
                 source=format_source(to_location(data, "data"), source_options),
                 target=target,
+                objective=objective,
+                costs=costs,
                 features=features,
                 classes=tuple(map(class_text, labels)),
                 regression=regression,
@@ -184,6 +192,7 @@ class Models(ClientBase):
             metrics=done.package.metrics.get("metrics", {}),
             inputs=tuple(column.name for column in done.package.contract.input.columns),
             unused=tuple(done.made.unused),
+            champion=done.champion.describe() if done.champion else "",
             _version=self._build_version(done.version, is_own=not register_in)
             if done.version
             else None,

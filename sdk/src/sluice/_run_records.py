@@ -11,6 +11,9 @@ from sluice_components.evaluation_report import (
     format_metric,
 )
 from sluice_components.register.checks import read_evaluation
+from sluice_package.objective import (
+    read_objective,
+)
 from sluice_package.package import ModelPackage
 
 from sluice._run import Check, Run
@@ -82,7 +85,10 @@ def add_evaluation(run: Run, package: ModelPackage) -> Run:
     """Complete a run with the evaluation in its package. An imported model has none."""
     if package.is_imported:
         return run
-    found = read_evaluation(package)
+    served = {"objective": read_objective(package)} | (
+        {"output_rule": package.contract.rule} if package.contract.threshold else {}
+    )
+    found = read_evaluation(package).model_copy(update=served)
     checks = [
         Check(name=rule.rule, passed=rule.passed, detail=rule.reason or format_metric(rule.value))
         for rule in found.acceptance
@@ -101,6 +107,7 @@ def add_evaluation(run: Run, package: ModelPackage) -> Run:
     dropped = found.selection.dropped if found.selection else ()
     return replace(
         run,
+        estimator=package.lineage["parameters"]["values"]["estimator"]["class"],
         baseline=found.baseline.metrics if found.baseline else {},
         checks=tuple(checks),
         warnings=found.warnings,

@@ -28,6 +28,9 @@ class Training(ClientBase):
         *,
         target: str | int | None = None,
         name: str | None = None,
+        objective: str | None = None,
+        costs: Mapping[str, float] | None = None,
+        threshold: float | str | None = None,
         estimator: Any = None,
         params: Mapping[str, Any] | None = None,
         config: Mapping[str, Any] | None = None,
@@ -43,7 +46,12 @@ class Training(ClientBase):
         if the data has changed. In a cluster, it waits for that call's run if it is still active.
         """
         from sluice._helper import SHARED, call_once
-        from sluice._training_request import describe_estimator, locate_data, require_mapping
+        from sluice._training_request import (
+            describe_estimator,
+            locate_data,
+            require_mapping,
+            to_plain,
+        )
 
         changes, parameters = require_mapping(config, "config"), require_mapping(params, "params")
         if estimator is not None:
@@ -53,9 +61,20 @@ class Training(ClientBase):
                     code="ConflictingArguments",
                 )
             changes["estimator"] = describe_estimator(estimator)
+        if "objective" in changes and (objective or costs is not None):
+            raise InvalidInputError(
+                "both `config` and `objective` or `costs` specify the objective; omit one of them",
+                code="ConflictingArguments",
+            )
         workspace = self._workspace
         request = locate_data(data, target, name, workspace)
         request = replace(request, config={**request.config, **changes}, params=parameters)
+        request = replace(
+            request,
+            objective=to_plain(objective, "objective"),
+            costs=None if costs is None else require_mapping(costs, "costs"),
+            threshold=to_plain(threshold, "threshold"),
+        )
         request = replace(request, key=digest_key(idempotency_key), home=self._target.home)
         with show_progress(is_shown=progress):
             run: Run = (
@@ -162,6 +181,9 @@ def train(
     *,
     target: str | int | None = None,
     name: str | None = None,
+    objective: str | None = None,
+    costs: Mapping[str, float] | None = None,
+    threshold: float | str | None = None,
     estimator: Any = None,
     params: Mapping[str, Any] | None = None,
     config: Mapping[str, Any] | None = None,
@@ -178,6 +200,12 @@ def train(
             also be a project: a `sluice.yaml`, its folder, or its keys as a dict.
         target: The column to predict. A table requires it.
         name: The name of the model. Defaults to that of the project, or of the target column.
+        objective: What the model is for: `detect` a rare class, `classify`, `score` or estimate an
+            `amount`. By default, Sluice infers it, and `Run.notes` names it.
+        costs: The costs of errors, such as `{"false_positive": 1, "false_negative": 20}`. For a
+            table, the threshold then minimizes them, and the objective defaults to `detect`.
+        threshold: The probability from which the positive class is predicted, or `"auto"` to choose
+            it by cross-validation. For a table with a rare class, `"auto"` is the default.
         estimator: A classifier or regressor such as `RandomForestClassifier(max_depth=8)`, or the
             full name of its class. Only its class and parameters are used.
         params: Parameters for the estimator, in addition to those that it already has. Without
@@ -195,6 +223,9 @@ def train(
         data,
         target=target,
         name=name,
+        objective=objective,
+        costs=costs,
+        threshold=threshold,
         estimator=estimator,
         params=params,
         config=config,

@@ -14,7 +14,8 @@ from sluice_pipelines.settings import FILE as SETTINGS_FILE
 
 from sluice._run import Run, Verification
 from sluice._run_records import add_evaluation, read_run
-from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
+from sluice._training_draft import draft_request
+from sluice._training_request import PROJECT_FILE, TrainingRequest
 from sluice.errors import NotFoundError
 from sluice.services.idempotency import KEY_TAG
 from sluice.services.model_version import ModelVersion
@@ -24,9 +25,7 @@ from sluice.services.registry_access import open_registry
 from sluice.services.target import Target
 from sluice.services.training.project_text import (
     PreparedProject,
-    infer_text,
     prepare_project,
-    read_draft,
 )
 
 
@@ -48,7 +47,7 @@ def _train_once(
     train: Callable[[PreparedProject], Run],
 ) -> Run:
     """Train, unless a version already has the idempotency key of the request."""
-    prepared = _prepare(request)
+    prepared = _prepare(request, workspace, target)
     if not request.key:
         return train(prepared)
     name = prepared.project.registered_name
@@ -102,7 +101,6 @@ def _run_here(
         id=result.run_id,
         name=model.name,
         metrics=dict(result.metrics),
-        estimator=prepared.project.estimator.class_,
         _model=model,
     )
     run = add_evaluation(run, ModelPackage.open(result.built or result.package_path))
@@ -146,18 +144,14 @@ def _run_in_cluster(
     )
 
 
-def _prepare(request: TrainingRequest) -> PreparedProject:
-    data, base = request.data, request.base
-    draft = (
-        infer_text(data.name, data.path, base, data.target, is_frame=data.is_frame)
-        if isinstance(data, Table)
-        else read_draft(data)
-    )
+def _prepare(request: TrainingRequest, workspace: Path, target: Target) -> PreparedProject:
+    data, changes = request.data, request.config
     try:
-        return prepare_project(draft, base, request.config, request.params)
+        draft, changes = draft_request(request, workspace, target)
+        return prepare_project(draft, request.base, changes, request.params)
     except ProjectError as error:
         # Line numbers only help if they are those of the user's file.
-        is_changed = request.config or request.params
+        is_changed = changes or request.params
         place = rf"{data.name}\1" if isinstance(data, Path) and not is_changed else ""
         message = re.sub(rf"(?m)^{PROJECT_FILE}(:\d+:\d+: )", place, str(error))
         raise ProjectError(message, code=error.code) from None

@@ -36,6 +36,9 @@ class TrainingRequest:
     """The folder that paths are relative to."""
     config: Mapping[str, Any] = field(default_factory=dict)
     params: Mapping[str, Any] = field(default_factory=dict)
+    objective: str | None = None
+    costs: Mapping[str, Any] | None = None
+    threshold: float | str | None = None
     key: str = ""
     """The digest of the idempotency key, if there is one."""
     home: Path | None = None

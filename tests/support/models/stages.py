@@ -54,10 +54,12 @@ def run_stages(
         project.name,
         facts.get("interval"),
         selection=facts.get("selection"),
+        tuned=facts.get("threshold"),
     )
     if project.refit:
         paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}
         facts = refit_plain(paths, arguments.plan, arguments.train, facts)
         paths["train"] = paths["rows"]
-    package_plain(paths, arguments.project, {"raw_digest": raw["digest"]}, facts["warnings"])
+    origin = {"raw_digest": raw["digest"]}
+    package_plain(paths, arguments.project, origin, facts["warnings"], tuned=facts.get("threshold"))
     return ModelPackage.open(paths["package"])

@@ -96,6 +96,22 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
             help="value that replaced missing values before training; may be repeated",
         ),
     ] = None,
+    objective: Annotated[
+        str,
+        typer.Option(
+            "--objective",
+            metavar="GOAL",
+            help="detect, classify, score or amount; inferred from the sample by default",
+        ),
+    ] = "",
+    costs: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--cost",
+            metavar="ERROR=VALUE",
+            help="cost of a false_positive or a false_negative; specify both",
+        ),
+    ] = None,
     keep_missing: Annotated[
         list[str] | None,
         typer.Option(

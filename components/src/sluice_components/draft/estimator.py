@@ -12,6 +12,8 @@ _MOST_CLASSES: Final = 50
 _FEW_CLASSES: Final = 10
 _SMALL_CLASS: Final = 50
 """A smaller class may keep only one training row after the split, which early stopping rejects."""
+_MANY_POSITIVES: Final = 2000
+"""With fewer rows of a rare class, deep trees memorize them. See docs/internals/thresholds.md."""
 
 
 def prefers_trees(goal: Goal, *, has_text: bool) -> bool:
@@ -21,23 +23,25 @@ def prefers_trees(goal: Goal, *, has_text: bool) -> bool:
     return goal.column.rows >= _MANY_ROWS
 
 
-def write_estimator(goal: Goal, *, has_text: bool) -> str:
+def write_estimator(goal: Goal, *, has_text: bool, is_rare: bool = False) -> str:
     """Return the `estimator` section as YAML."""
     has_trees = prefers_trees(goal, has_text=has_text)
     if not goal.classes:
         kind = "ensemble.HistGradientBoostingRegressor" if has_trees else "linear_model.Ridge"
         return f"estimator: {{class: sklearn.{kind}}}"
-    lines = _write_trees(goal) if has_trees else _write_linear_model(has_text=has_text)
+    trees = _write_trees(goal, is_rare=is_rare)
+    lines = trees if has_trees else _write_linear_model(has_text=has_text)
     return "\n  ".join(["estimator:", *lines])
 
 
-def _write_trees(goal: Goal) -> Iterator[str]:
+def _write_trees(goal: Goal, *, is_rare: bool) -> Iterator[str]:
     # The penalty is relative to the sum of p (1 - p) in a leaf, which is small with many classes.
     penalty = 10 if goal.classes <= _FEW_CLASSES else 1
-    stopping = ", early_stopping: false" if goal.smallest_class < _SMALL_CLASS else ""
+    stopping = ", early_stopping: false" if is_rare or goal.smallest_class < _SMALL_CLASS else ""
+    depth = ", max_depth: 3" if is_rare and goal.smallest_class < _MANY_POSITIVES else ""
     yield "class: sklearn.ensemble.HistGradientBoostingClassifier"
     yield "# without regularization, trees are overconfident, especially about rare classes"
-    yield f"parameters: {{l2_regularization: {penalty}{stopping}}}"
+    yield f"parameters: {{l2_regularization: {penalty}{depth}{stopping}}}"
 
 
 def _write_linear_model(*, has_text: bool) -> Iterator[str]:

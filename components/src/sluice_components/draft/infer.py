@@ -16,7 +16,7 @@ from sluice_components.draft.target import find_target
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import state_kind
-from sluice_components.project.config import Source
+from sluice_components.project.config import Source, StatedObjective
 from sluice_components.table.format import FileType
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
 from sluice_components.table.read import choose_type
@@ -24,7 +24,7 @@ from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells
 
 
-def infer_project(  # noqa: PLR0913 - the last two are optional
+def infer_project(  # noqa: PLR0913 - the last three are optional
     name: str,
     source: Source,
     base: Path | str,
@@ -32,6 +32,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
     *,
     others: Sequence[Source] = (),
     keep_classes: bool = False,
+    objective: StatedObjective | None = None,
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -42,6 +43,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
         target: The column to predict, or None to guess it.
         others: Further tables, which become joins and views.
         keep_classes: Whether a target with text such as Yes and No stays text instead of Boolean.
+        objective: What the model is for, or None to infer it.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
@@ -60,7 +62,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
     profile = (related.main if related else main).profile
     if keep_classes:
         profile = replace(profile, columns=tuple(_keep_text(profile, target)))
-    draft = draft_project(name, source, profile, target, now, related=related)
+    draft = draft_project(name, source, profile, target, now, related=related, objective=objective)
     return replace(draft, findings=(*draft.findings, *warnings))
 
 

@@ -6,11 +6,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final
 
+from sluice_package.objective import find_rare_class
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use, assign_roles
 from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
+from sluice_components.draft.objective import DraftedObjective, draft_objective
 from sluice_components.draft.owner import find_owner
 from sluice_components.draft.related import RelatedTables
 from sluice_components.draft.related_text import adjust_roles, tell_related, write_related
@@ -21,7 +23,12 @@ from sluice_components.draft.yaml_text import list_source_keys, quote, write_com
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
-from sluice_components.project.config import DEFAULT_COVERAGE, Source
+from sluice_components.project.config import (
+    AUTO,
+    DEFAULT_COVERAGE,
+    Source,
+    StatedObjective,
+)
 from sluice_components.table.profile import ColumnProfile, TableProfile
 
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
@@ -49,9 +56,11 @@ class Draft:
 
     text: str
     findings: tuple[str, ...]
+    objective: DraftedObjective | None = None
+    """None if the text was not drafted from a table."""
 
 
-def draft_project(  # noqa: PLR0913 - the last two are optional
+def draft_project(  # noqa: PLR0913 - the last three are optional
     name: str,
     source: Source,
     profile: TableProfile,
@@ -59,6 +68,7 @@ def draft_project(  # noqa: PLR0913 - the last two are optional
     now: datetime | None = None,
     *,
     related: RelatedTables | None = None,
+    objective: StatedObjective | None = None,
 ) -> Draft:
     """Draft a project that predicts the target from all usable columns.
 
@@ -69,6 +79,7 @@ def draft_project(  # noqa: PLR0913 - the last two are optional
         target: Name of the target column, or None to guess it.
         now: The current time in UTC, used to detect future dates. None skips this check.
         related: The other tables, whose features `profile` already includes.
+        objective: What the model is for, or None to infer it.
 
     Raises:
         TargetError: There is no usable target or no usable feature.
@@ -77,7 +88,7 @@ def draft_project(  # noqa: PLR0913 - the last two are optional
         set_goal(find_target(profile, related.target if related else target)),
         Sample(profile),
     )
-    roles = _assign_roles(sample, goal, now)
+    roles, purpose = _assign_roles(sample, goal, now), draft_objective(goal, objective)
     roles = adjust_roles(roles, related) if related else roles
     personal = {role.column.name for role in roles if role.use is Use.PERSONAL}
     doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in personal)
@@ -110,12 +121,17 @@ def draft_project(  # noqa: PLR0913 - the last two are optional
         *_write_source(source, profile),
         *(write_related(related, roles) if related else ()),
         *_write_schema(roles, goal, profile),
-        _write_target(goal),
+        _write_target(goal, purpose),
+        purpose.write(),
         *_write_features(roles, hints, learns_time=learns_time),
         _write_split(roles, goal),
-        write_estimator(goal, has_text=Use.TEXT in inputs),
+        write_estimator(
+            goal,
+            has_text=Use.TEXT in inputs,
+            is_rare=purpose.detects or find_rare_class(purpose.rows) is not None,
+        ),
         "# after the evaluation, the model is refitted on all rows\nrefit: true",
-        *_write_rules(goal, is_temporal=Use.TIME in inputs),
+        *_write_rules(goal, purpose, is_temporal=Use.TIME in inputs),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -123,12 +139,13 @@ def draft_project(  # noqa: PLR0913 - the last two are optional
         *_tell_format(profile),
         f"target: {goal.column.name}, {_tell_goal(goal)}"
         + ("" if target else " (guessed; choose another with --target)"),
+        purpose.describe(),
         *_tell_columns(roles, learns_time=learns_time),
         *(tell_related(related, roles) if related else ()),
         *hints,
         *map(str, profile.doubts),
     )
-    return Draft(text="\n\n".join(sections) + "\n", findings=findings)
+    return Draft(text="\n\n".join(sections) + "\n", findings=findings, objective=purpose)
 
 
 def _assign_roles(sample: Sample, goal: Goal, now: datetime | None) -> list[Role]:
@@ -219,10 +236,14 @@ def _round_up(number: float) -> float:
     return int(found) if found >= 1 else float(f"{found:g}")
 
 
-def _write_target(goal: Goal) -> str:
+def _write_target(goal: Goal, purpose: DraftedObjective) -> str:
     column, missing = quote(goal.column.name), goal.column.missing
     without = f"# {missing:,} of {goal.column.rows:,} rows have no target and are not used\n"
     left_out = without if missing else ""
+    if purpose.has_threshold:
+        aim = "minimize the costs" if purpose.section.costs else "flag as many rows as are positive"
+        keys = f"column: {column}, positive: {write_value(purpose.positive)}, threshold: {AUTO}"
+        return f"{left_out}# cross-validation chooses the threshold, to {aim}\ntarget: {{{keys}}}"
     if goal.classes:
         return f"{left_out}target: {{column: {column}}}"
     return (
@@ -277,7 +298,7 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     return f"split: {{method: {drawn}, holdout: 0.2}}"
 
 
-def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
+def _write_rules(goal: Goal, purpose: DraftedObjective, *, is_temporal: bool) -> Iterator[str]:
     if not goal.classes and is_temporal:
         limit = _choose_rank_correlation(goal.column.rows - goal.column.missing)
         rule = f"{{metric: rank_correlation, minimum: {limit:g}}}  # tolerates a level shift"
@@ -292,16 +313,19 @@ def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
         "# a constant prediction fails this rule; raise the minimum to what you need\n"
         f"acceptance:\n- {rule}"
     )
-    yield f"# a model that is clearly worse than the champion is rejected\n{_write_champion(goal)}"
+    champion = _write_champion(goal, purpose)
+    yield f"# a model that is clearly worse than the champion is rejected\n{champion}"
     yield (
         "# a model that predicts the same value for every row is rejected\nchecks: {constant: true}"
     )
     yield "seed: 7"
 
 
-def _write_champion(goal: Goal) -> str:
-    rule = "metric: mean_absolute_error, margin: 0.02, relative: true"
-    if goal.classes:
+def _write_champion(goal: Goal, purpose: DraftedObjective) -> str:
+    rule = "metric: root_mean_squared_error, margin: 0.02, relative: true"
+    if purpose.section.goal == "score":
+        rule = "metric: brier, margin: 0.05, relative: true"
+    elif goal.classes:
         rule = f"metric: {'roc_auc' if goal.classes == _TWO else 'accuracy'}, margin: 0.01"
     return f"champion: {{{rule}, reject: worse}}"
 

@@ -20,6 +20,11 @@ from sklearn.base import clone, is_regressor
 from sluice_package.contract import PredictionInterval
 from sluice_package.errors import PackageError
 from sluice_package.model_loader import load_model
+from sluice_package.objective import (
+    Goal,
+    Objective,
+    read_objective,
+)
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
@@ -28,7 +33,8 @@ from sluice_components.errors import DataError, StoreUnavailableError
 from sluice_components.evaluate.champion_views import OwnViews, replace_features
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
-from sluice_components.evaluation_report import ChampionResult, Comparison
+from sluice_components.evaluate.objective_losses import find_losses, find_lost_classes
+from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     find_classes,
@@ -36,7 +42,7 @@ from sluice_components.holdout_predictions import (
     predict_holdout,
     predict_numbers,
 )
-from sluice_components.model_inputs import select_inputs, select_truth
+from sluice_components.model_inputs import class_text, select_inputs, select_truth
 from sluice_components.progress import report_progress
 from sluice_components.project.config import Champion, Rejection
 from sluice_components.reviewed_rows import drop_reviewed
@@ -48,6 +54,7 @@ MIN_NEW_SHARE: Final = 0.5
 _DAMAGE_CODES: Final = frozenset(
     {"ContentMismatch", "DamagedManifest", "DigestMismatch", "NotAPackage"}
 )
+_WORSE_REMEDY: Final = "; improve the model, or increase `champion.margin`"
 _FITTED_AGAIN: Final = "refitted on the same training rows, because it may have seen the hold-out"
 
 NOT_ASKED = Comparison(
@@ -118,6 +125,7 @@ class Challenger:
     """The views whose features are in the tables, as `identify_view` names them."""
     replaced: tuple[str, ...] = ()
     """The columns that hold masks or pseudonyms."""
+    objective: Objective | None = None
 
     def predict(
         self, classes: Sequence[str], champion: ChampionModel | None = None
@@ -164,6 +172,8 @@ class Challenger:
     @property
     def is_regression(self) -> bool:
         """Whether the new model is a regressor."""
+        if self.objective is not None:  # also known for an imported model
+            return self.objective.goal is Goal.AMOUNT
         return bool(is_regressor(self.model))
 
 
@@ -197,7 +207,8 @@ def _try_comparison(
             champion = replace(champion, own_features=views.compute(keys))
         seen = _find_seen(opened, rule, challenger, champion)
         pair, basis = _predict_fairly(challenger, champion, seen)
-        found = _compare(rule, champion, pair, seed).model_copy(update={"basis": basis})
+        details = {"basis": basis, "losses": _list_losses(opened, challenger, pair)}
+        found = _compare(rule, champion, pair, seed).model_copy(update=details)
     except PackageError as error:
         return _not_comparable(f"the champion's package is unusable: {_advise(package, error)}")
     except StoreUnavailableError:
@@ -209,6 +220,18 @@ def _try_comparison(
     if reason := _explain_inconclusive(found, is_imported=opened.is_imported):
         return found.model_copy(update={"standing": ChampionResult.INCONCLUSIVE, "reason": reason})
     return found
+
+
+def _list_losses(
+    champion: ModelPackage, challenger: Challenger, pair: tuple[AnyPredictions, AnyPredictions]
+) -> tuple[Loss, ...]:
+    """An imported champion may have seen these rows, so losses against it prove no harm."""
+    classes = {class_text(name) for name in getattr(challenger.model, "classes_", ())}
+    losses = (
+        *find_lost_classes(champion, classes),
+        *find_losses(read_objective(champion), pair, challenger.objective),
+    )
+    return tuple(Loss(reason=one.reason) if champion.is_imported else one for one in losses)
 
 
 def _advise(package: ChampionPackage, error: PackageError) -> str:
@@ -284,6 +307,33 @@ def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:
             return replace(champion, model=clone(champion.model).fit(inputs, truth))
     except Exception as error:  # Each library has its own errors, which may quote personal values.
         raise ValueError(f"refitting its pipeline raised {type(error).__name__}") from error
+
+
+def compare_import(
+    package: ModelPackage, challenger: Challenger, champion: ModelPackage
+) -> Comparison:
+    """Compare an imported package with the champion, by the main metric of its objective."""
+    objective = read_objective(champion)
+    if objective.goal is Goal.AMOUNT:
+        is_absolute = objective.loss == "absolute"
+        metric = "mean_absolute_error" if is_absolute else "root_mean_squared_error"
+        keys = {"metric": metric, "margin": 0.02, "relative": True}
+    elif (
+        objective.has_probabilities
+        and read_objective(package).has_probabilities
+        and objective.positive
+    ):
+        keys = {"metric": "roc_auc", "margin": 0.01}
+    else:
+        keys = {"metric": "f1" if objective.goal is Goal.DETECT else "accuracy", "margin": 0.01}
+    rule = Champion.model_validate(keys | {"reject": Rejection.WORSE})
+    loaded = _load(champion)
+    challenger = replace(challenger, rule=OutputRule(positive=objective.positive))
+    pair = _predict_both(challenger, loaded)
+    found = _compare(rule, loaded, pair, seed=0)
+    reason = found.reason.removesuffix(_WORSE_REMEDY)  # an import has no `champion.margin`
+    losses = _list_losses(champion, challenger, pair)
+    return found.model_copy(update={"reason": reason, "losses": losses})
 
 
 def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
@@ -399,8 +449,8 @@ def _format_interval(
         )
     if standing is ChampionResult.WORSE:
         return (
-            f"worse than the champion by more than the margin of {margin:g} ({interval}); improve "
-            "the model, or increase `champion.margin`"
+            f"worse than the champion by more than the margin of {margin:g} ({interval})"
+            + _WORSE_REMEDY
         )
     return (
         f"may be worse than the champion by more than the margin of {margin:g} ({interval}); "

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from sluice_ui.charts import Bars, BarSeries, Chart, Colour, Line
+from sluice_ui.charts import Bars, BarSeries, Chart, Colour, Line, Rule
 from sluice_ui.formats import format_number
 
 from sluice_components.evaluate.curves import select_weakest
@@ -50,6 +50,27 @@ def chart_calibration(bins: Sequence[CalibrationBin]) -> Chart:
     )
 
 
+def chart_thresholds(found: Evaluation) -> Chart:
+    """Return precision and recall against the threshold, with a mark at the model's threshold."""
+    positive, rule = found.objective and found.objective.positive, found.output_rule
+    used = rule.threshold if rule and rule.threshold else 0.5
+    used = used if positive == found.classes[1] else 1 - used  # the rule is about the second class
+    precision = [(one.threshold, one.precision) for one in found.thresholds]
+    recall = [(one.threshold, one.recall) for one in found.thresholds]
+    if used > recall[-1][0]:  # extend the axis to the mark
+        recall += [(recall[-1][0], 0.0), (used, 0.0)]
+    return Chart(
+        title=f"Precision and recall of class {positive}",
+        lines=[
+            Line(label="Precision", points=precision),
+            Line(label="Recall", points=recall, colour="warn", is_dashed=True),
+        ],
+        marks=[Rule(label=f"Threshold {used:.3g}", at=used)],
+        format_x=format_number,
+        x_label="Threshold",
+    )
+
+
 def chart_importances(importances: Sequence[Importance], metric: str) -> Bars:
     """Return the largest permutation importances with their standard deviations."""
     shown = importances[:MOST_BARS]
@@ -70,6 +91,7 @@ def chart_importances(importances: Sequence[Importance], metric: str) -> Bars:
 def list_charts(found: Evaluation) -> list[Chart | Bars]:
     """Return every chart that applies to an evaluation."""
     return [
+        *([chart_thresholds(found)] if found.thresholds else []),
         *([chart_roc(found.roc)] if found.roc else []),
         *([chart_calibration(found.calibration)] if found.calibration else []),
         chart_importances(found.importances, found.importance_metric),

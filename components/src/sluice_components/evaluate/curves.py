@@ -12,7 +12,13 @@ from sluice_components.evaluate.metrics import (
     positive_classes,
     rank_rows,
 )
-from sluice_components.evaluation_report import CalibrationBin, ClassReport, Points, RocCurve
+from sluice_components.evaluation_report import (
+    CalibrationBin,
+    ClassReport,
+    Points,
+    RocCurve,
+    ThresholdPoint,
+)
 from sluice_components.holdout_predictions import Predictions
 
 CURVE_POINTS: Final = 200
@@ -45,6 +51,24 @@ def roc_curves(predictions: Predictions) -> tuple[RocCurve, ...]:
     """Return a ROC curve per positive class in the hold-out, or the weakest ones if many."""
     found = (_roc_curve(predictions, p) for p in positive_classes(predictions))
     return select_weakest([curve for curve in found if curve is not None], LARGEST_PLOTTED)
+
+
+def threshold_curve(predictions: Predictions, positive: str | None) -> tuple[ThresholdPoint, ...]:
+    """Return precision and recall by ascending threshold, in most detail at high thresholds."""
+    if positive is None or predictions.probability is None:
+        return ()
+    place = predictions.classes.index(positive)
+    rows = rank_rows(predictions.probability[:, place], predictions.truth == place)
+    hits, alarms = count_above(rows, None)
+    ranks = np.unique(np.geomspace(1, len(rows.scores), CURVE_POINTS).round().astype(int))
+    return tuple(
+        ThresholdPoint(
+            threshold=rows.scores[rank - 1],
+            precision=hits[rank] / (hits[rank] + alarms[rank]),
+            recall=hits[rank] / max(hits[-1], 1),
+        )
+        for rank in ranks[::-1]
+    )
 
 
 def select_weakest(curves: Sequence[RocCurve], most: int) -> tuple[RocCurve, ...]:

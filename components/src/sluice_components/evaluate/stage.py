@@ -23,22 +23,37 @@ from sluice_components.evaluate.champion import (
     compare_with_champion,
 )
 from sluice_components.evaluate.checks import ExaminedModel, run_checks
-from sluice_components.evaluate.curves import calibration, class_reports, count_points, roc_curves
+from sluice_components.evaluate.curves import (
+    calibration,
+    class_reports,
+    count_points,
+    roc_curves,
+    threshold_curve,
+)
 from sluice_components.evaluate.holdout_check import require_unseen_rows
 from sluice_components.evaluate.holdout_rows import read_holdout, select_examples
 from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
+from sluice_components.evaluate.objective_checks import (
+    build_objective,
+    check_detection,
+    check_losses,
+    check_probabilities,
+)
 from sluice_components.evaluate.performance import measure_performance
 from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.segments import define_segments, measure_segments
 from sluice_components.evaluate.slices import slice_by
 from sluice_components.evaluate.text_memory import remember_texts
 from sluice_components.evaluation_report import (
+    CheckResult,
+    CheckState,
     Evaluation,
     FeatureSelection,
     Refit,
     Search,
     Slice,
+    TunedThreshold,
     unpack_report,
 )
 from sluice_components.holdout_predictions import (
@@ -55,8 +70,9 @@ from sluice_components.model_inputs import (
 )
 from sluice_components.parameter import unpack
 from sluice_components.personal import hide_groups
-from sluice_components.project.config import Acceptance, Champion, Checks
+from sluice_components.project.config import Acceptance, Champion, Checks, StatedObjective
 from sluice_components.registry import Reference, folder_at
+from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_sample import read_sample
 from sluice_components.step_failure import report_permanent_failure
 
@@ -92,6 +108,9 @@ class EvaluationConfig:
     """The project's feature views, as `identify_view` names them."""
     replaced: tuple[str, ...] = ()
     """The columns that hold masks or pseudonyms."""
+    objective: StatedObjective | None = None
+    tuned: TunedThreshold | None = None
+    """Set if training chose the threshold of `output_rule`."""
 
 
 def evaluate(
@@ -135,6 +154,9 @@ def evaluate(
         ),
     )
     predictions = _predict(challenger)
+    learned = _read_truth(drop_reviewed(train.frame), config.target, model)
+    objective = build_objective(model, learned, predictions, config.objective)
+    challenger = replace(challenger, objective=objective)
     ruled = [rule.metric.value for rule in config.acceptance]
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
@@ -159,20 +181,31 @@ def evaluate(
         )
         for name in dict.fromkeys((*config.protected, *config.slices))
     )
+    compared = compare_with_champion(champion, config.champion, challenger, config.seed)
+    # A first model with the user's own threshold replaces nothing that works.
+    is_exempt = config.output_rule.threshold and not config.tuned and champion is None
+    doubt = config.tuned.warning if config.tuned else ""
+    findings = (
+        CheckResult(name="threshold", state=CheckState.WARNING, reason=doubt) if doubt else None,
+        check_probabilities(objective),
+        check_detection(examined, objective, is_refused=config.checks.detection and not is_exempt),
+        check_losses(compared.losses, is_refused=config.checks.objective),
+    )
     return Evaluation(
         rows=predictions.rows,
         holdout_digest=holdout.digest,
         training_digest=train.digest,
         metrics=metrics,
         baseline=None if constant is None else constant.measure(metrics),
-        **_describe_task(predictions),
+        **_describe_task(predictions, objective.positive),
         importances=examined.importances,
         importance_metric=importance_metric(predictions),
         slices=tuple(_slice(frame, name, predictions) for name in config.slices),
         protected=tuple(_slice(frame, name, predictions) for name in config.protected),
         acceptance=tuple(check_rule(rule, metrics) for rule in config.acceptance),
-        champion=compare_with_champion(champion, config.champion, challenger, config.seed),
-        checks=run_checks(examined, config.checks),
+        champion=compared.model_copy(update={"losses": ()}),
+        checks=(*run_checks(examined, config.checks), *filter(None, findings)),
+        objective=objective,
         answers=predictions.answers,
         refit=refit if config.refit else None,
         sample=read_sample(train.frame.attrs),
@@ -207,7 +240,7 @@ def _select_some(train: LabelledRows, features: tuple[str, ...]) -> pd.DataFrame
     return select_inputs(train.frame.iloc[::step], features)
 
 
-def _describe_task(predictions: AnyPredictions) -> dict[str, Any]:
+def _describe_task(predictions: AnyPredictions, positive: str | None) -> dict[str, Any]:
     """Return the results that are specific to classification or regression."""
     if isinstance(predictions, RegressionPredictions):
         said, truth = predictions.predicted, predictions.truth
@@ -221,6 +254,7 @@ def _describe_task(predictions: AnyPredictions) -> dict[str, Any]:
         "per_class": class_reports(predictions),
         "confusion": tuple(tuple(row) for row in confusion_table(predictions).tolist()),
         "roc": roc_curves(predictions),
+        "thresholds": threshold_curve(predictions, positive),
         "calibration": calibration(predictions),
     }
 
@@ -236,6 +270,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     search: Plain | None = None,
     selection: Plain | None = None,
     base: str = "",
+    tuned: Plain | None = None,
 ) -> Evaluation:
     """Run `evaluate` with plain pipeline arguments, and write its three output files.
 
@@ -250,6 +285,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         search: The search trials as packed by `tune`, if any.
         selection: The feature selection as packed by `train`, if any.
         base: Where the relative source paths of the champion's feature views start.
+        tuned: The automatic threshold as packed by `train`, if any.
     """
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
     model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
@@ -259,6 +295,8 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     require_unseen_rows(train, holdout, trained_on)
     if interval:
         config = replace(config, interval=PredictionInterval.model_validate(interval))
+    if threshold := unpack_report(TunedThreshold, tuned):
+        config = replace(config, output_rule=threshold.rule or config.output_rule, tuned=threshold)
     chosen = unpack_report(FeatureSelection, selection)
     if chosen:
         config = _drop_features(config, chosen.dropped)

@@ -47,8 +47,9 @@ def evaluate(
     facts = read_metadata(model)
     digest, interval = facts["training_digest"], facts.get("interval")
     search, selection = facts.get("search"), facts.get("selection")
+    tuned = facts.get("threshold")
     found = evaluate_plain(
-        paths, demands, digest, champion, title, interval, search, selection, base
+        paths, demands, digest, champion, title, interval, search, selection, base, tuned
     )
     show_metrics(found, metrics)
     show_plots(found, classification)

@@ -7,6 +7,11 @@ import pandas as pd
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.imported.model import ImportedModel
+from sluice_package.objective import (
+    Goal,
+    Objective,
+    infer_objective,
+)
 from sluice_package.predictor import Predictions
 from sluice_package.profile import Profile, profile_frame
 
@@ -21,10 +26,17 @@ from sluice_components.holdout_predictions import (
     predict_holdout,
     predict_numbers,
 )
+from sluice_components.imported.features import list_steps
 from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.model_inputs import class_text
+from sluice_components.objective import (
+    apply_stated,
+    find_loss,
+    measure_error_cap,
+)
 from sluice_components.package.stage import hide_texts
+from sluice_components.project.config import StatedObjective
 
 _REMEDY: Final = (
     "check that its scalers and encoders were saved with it in one pipeline, and check the order "
@@ -75,6 +87,38 @@ def measure_quality(
         "metrics": round_metrics(metrics),
         "performance": measure_performance(found).model_dump(mode="json"),
     }
+
+
+def build_objective(
+    model: ImportedModel,
+    contract: Contract,
+    profile: Profile,
+    rows: pd.DataFrame,
+    stated: StatedObjective | None,
+) -> Objective:
+    """Return the stated objective, or infer it from the sample.
+
+    Raises:
+        TargetError: The stated objective does not fit the model's classes.
+        ModelImportError: It requires probabilities, which the model lacks.
+    """
+    counts = getattr(profile.columns[contract.target], "categories", {})
+    classes = {name: counts.get(name, 0) for name in contract.classes}
+    objective = apply_stated(infer_objective(contract, profile, {}, {}), stated, classes)
+    if objective.goal is Goal.SCORE and not objective.has_probabilities:
+        raise ModelImportError(
+            "the objective `score` requires probabilities, but the model has none; change "
+            "--objective",
+            code="NoProbabilities",
+        )
+    if contract.classes:
+        return objective
+    cap = None
+    if contract.target in rows:
+        known = rows.dropna(subset=contract.target)
+        cap = measure_error_cap(predict_numbers(model, known, known[contract.target].to_numpy()))
+    loss = find_loss(list_steps(model.native)[-1])
+    return objective.model_copy(update={"loss": loss, "error_cap": cap})
 
 
 def _check_truth(contract: Contract, strange: int, rows: int, warnings: list[str]) -> None:

@@ -5,18 +5,23 @@ from typing import Any
 
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract
+from sluice_package.objective import (
+    Objective,
+)
 
 from sluice_components.imported.sample import format_names
 from sluice_components.markdown import escape_markdown, format_code, format_table
 from sluice_components.plural import format_count
 
 
-def build_card(
+def build_card(  # noqa: PLR0913 - one argument for each part of the card
     contract: Contract,
     lineage: Mapping[str, Any],
     metrics: Mapping[str, float],
     compilation: Compilation,
     warnings: Sequence[str],
+    *,
+    objective: Objective,
 ) -> str:
     """Return a Markdown model card that states what is known and unknown about the model."""
     origin, rows = lineage["import"], lineage["data"]["source_rows"]
@@ -32,6 +37,7 @@ def build_card(
             f"Imported {format_code(origin['class'])}; it predicts {escape_markdown(answer)}. It "
             "was trained elsewhere, on unknown data, and no acceptance rule was checked."
         ),
+        escape_markdown(f"The objective is to {objective.describe()}."),
         "## Inputs",
         format_table(("column", "type", "may be missing", "allowed values"), inputs),
         "## Results on the sample",

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from sluice_components.errors import ModelError
-from sluice_components.project.config import Source
+from sluice_components.project.config import Source, StatedObjective
 
 
 class ModelImportError(ModelError):
@@ -33,3 +33,5 @@ class ImportRequest:
     """The value that replaced missing values before training, by input column."""
     keep_missing: tuple[str, ...] = ()
     """Inputs that were not filled before training, although their categories suggest it."""
+    objective: StatedObjective | None = None
+    """What the model is for. It is inferred from the sample by default."""

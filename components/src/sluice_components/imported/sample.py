@@ -123,6 +123,22 @@ class SampleTable:
         """Return all rows, in the dtypes that a model server passes to a model."""
         return self._read([feature.column for feature in features])
 
+    def read_other_inputs(self, columns: Sequence[Column]) -> pd.DataFrame:
+        """Return all rows as the inputs of another model, ignoring its limits on their values.
+
+        Raises:
+            DataError: The sample lacks a column, or its cells have another type.
+        """
+        if names := [one.name for one in columns if one.name not in self._table.column_names]:
+            self._seen |= {name: self._find(name) for name in names}
+            with keep_snapshots(), watch_files("", self._request.data) as files:
+                added = read_table(files, self._profile.format, names).table
+            for name in names:
+                self._table = self._table.append_column(name, added[name])
+        return self._read(
+            [Column(name=c.name, type=c.type, nullable=True, personal=c.personal) for c in columns]
+        )
+
     def read_truth(self, classes: Sequence[Any]) -> "pd.Series[Any]":
         """Return the target column, converted to the type of the classes where possible."""
         name, kind = self._request.target, ColumnType.FLOAT

@@ -31,8 +31,11 @@ from sluice_package.imported.description import (
 )
 from sluice_package.imported.flavours import SourceModel
 from sluice_package.imported.model import ImportedModel, shape_rows
-from sluice_package.layout import COMPILED, MODEL
+from sluice_package.layout import COMPILED, MODEL, OBJECTIVE
 from sluice_package.model_loader import format_exception
+from sluice_package.objective import (
+    Goal,
+)
 from sluice_package.package import IMPORT, ModelPackage
 from sluice_package.portable.session_inputs import Columns
 from sluice_package.predictor import Predictions
@@ -42,7 +45,7 @@ from sluice_package.seal import seal
 from sluice_components.compile import compile_model
 from sluice_components.credentials import strip_login
 from sluice_components.errors import ComponentError
-from sluice_components.imported.baseline import build_profile, measure_quality
+from sluice_components.imported.baseline import build_objective, build_profile, measure_quality
 from sluice_components.imported.card import build_card
 from sluice_components.imported.comparison import ask_model, require_same_answers
 from sluice_components.imported.download import download_model
@@ -77,6 +80,10 @@ class Imported:
     warnings: list[str]
     example: Columns
     """The first row of the sample."""
+    model: ImportedModel
+    sample: SampleTable
+    rows: pd.DataFrame
+    """The inputs of the sample, and its target if it has one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,6 +155,14 @@ def _import(
         metrics = measure_quality(model, contract, rows, notes)
     hidden = [*sample.free_texts, *request.personal]
     profile = build_profile(contract, rows, found.expected, hidden)
+    objective = build_objective(model, contract, profile, rows, request.objective)
+    write_atomically(to / OBJECTIVE, objective.model_dump_json().encode())
+    predicted = map(class_text, found.expected.predictions)
+    if objective.goal is Goal.DETECT and objective.positive not in predicted:
+        notes.append(
+            f"the model never predicts the class {objective.positive!r} on the sample; lower its "
+            "threshold, or set --objective to `score` if only its probabilities matter"
+        )
     model, contract = add_example(model, contract, profile, found.rows, hidden)
 
     on_step("compiling")
@@ -160,7 +175,9 @@ def _import(
         profile=profile,
         lineage=lineage,
         metrics=metrics,
-        card=build_card(contract, lineage, metrics.get("metrics", {}), compilation, notes),
+        card=build_card(
+            contract, lineage, metrics.get("metrics", {}), compilation, notes, objective=objective
+        ),
     )
 
     on_step("comparing the package with the model")
@@ -172,6 +189,9 @@ def _import(
         compilation=compilation,
         unused=sample.unused,
         warnings=notes,
+        model=model,
+        sample=sample,
+        rows=rows,
         example={name: found.rows[name][:1].to_numpy() for name in found.rows.columns},
     )
 

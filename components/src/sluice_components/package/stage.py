@@ -22,7 +22,7 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.digest import canonical_json
-from sluice_package.layout import COMPILED, ROW_HASHES, SEGMENTS, VARIATION, VIEWS
+from sluice_package.layout import COMPILED, OBJECTIVE, ROW_HASHES, SEGMENTS, VARIATION, VIEWS
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -34,7 +34,7 @@ from sluice_components.compile import compile_model
 from sluice_components.dataset import read_frame, summarize_table
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ModelError
-from sluice_components.evaluation_report import Evaluation
+from sluice_components.evaluation_report import Evaluation, TunedThreshold, unpack_report
 from sluice_components.model_file import find_code
 from sluice_components.model_inputs import EXAMPLE_ROWS, class_text, read_some_rows
 from sluice_components.package.baseline import check_baseline
@@ -66,6 +66,8 @@ class PackageInputs:
     warnings: tuple[str, ...] = ()
     holdout: pd.DataFrame | None = None
     """The rows on which the compiled model is verified. Defaults to the training rows."""
+    rule: OutputRule | None = None
+    """The rule with the threshold that training chose for `model`, if it chose one."""
 
 
 def package(inputs: PackageInputs, project: Project, to: Path) -> str:
@@ -76,7 +78,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     """
     _require_empty_folder(to)
     seen = _drop_features(project, inputs.found)
-    contract = build_contract(seen, inputs.model, inputs.found.interval, inputs.found.output_rule)
+    rule = inputs.rule or inputs.found.output_rule
+    contract = build_contract(seen, inputs.model, inputs.found.interval, rule)
     save_model(inputs.model, contract, to)
     lineage = build_lineage(project, inputs.found, inputs.origin, inputs.model)
     if reviewed := read_review_report(inputs.train.attrs):
@@ -88,6 +91,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     reference = Reference.from_profile(contract, profile)
     variation = measure_variation(reference, inputs.model, train, project.time)
     write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    if objective := inputs.found.objective:
+        write_atomically(to / OBJECTIVE, objective.model_dump_json().encode())
     if segments := inputs.found.segments:
         write_atomically(to / SEGMENTS, Segments(columns=segments).model_dump_json().encode())
     if views := describe_views(seen):
@@ -100,7 +105,14 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     if inputs.holdout is not None:
         performance = check_baseline(inputs.found, inputs.model, seen, train, inputs.holdout)
     found = inputs.found.model_copy(update={"performance": performance}).model_dump(
-        mode="json", exclude={"answers": True, "segments": True, "refit": {"mean_predictions"}}
+        mode="json",
+        exclude={
+            "answers": True,
+            "segments": True,
+            "objective": True,
+            "thresholds": True,
+            "refit": {"mean_predictions"},
+        },
     )
     return seal(
         to,
@@ -108,7 +120,13 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         profile=profile,
         lineage=lineage,
         metrics={**found, "accepted": inputs.found.accepted},
-        card=build_card(seen, inputs.found, lineage, inputs.warnings, compilation),
+        card=build_card(
+            seen,
+            inputs.found.model_copy(update={"output_rule": rule}),
+            lineage,
+            inputs.warnings,
+            compilation,
+        ),
     )
 
 
@@ -207,12 +225,14 @@ def select_profiled_columns(train: pd.DataFrame, contract: Contract) -> pd.DataF
 
 
 @report_permanent_failure()
-def package_plain(
+def package_plain(  # noqa: PLR0913 - the pipeline's arguments
     paths: Mapping[str, str],
     project: Plain,
     origin: Plain,
     warnings: list[str],
     estimator: Plain | None = None,
+    *,
+    tuned: Plain | None = None,
 ) -> Plain:
     """Run `package` with plain pipeline arguments.
 
@@ -223,6 +243,7 @@ def package_plain(
         origin: Fields of `Origin`, except the number of training rows.
         warnings: The warnings that scikit-learn issued during fitting.
         estimator: The estimator chosen by a search, which replaces the project's.
+        tuned: This model's automatic threshold as packed by `train` or `refit`, if any.
 
     Returns:
         The package's digest and name, whether it was accepted, and the compilation result.
@@ -238,6 +259,7 @@ def package_plain(
         found=found,
         origin=TypeAdapter(Origin).validate_python(origin | counts),
         warnings=tuple(warnings),
+        rule=(unpack_report(TunedThreshold, tuned) or TunedThreshold()).rule,
         holdout=_read_holdout(paths["holdout"], train, found) if "holdout" in paths else None,
     )
     digest = package(inputs, wanted, Path(paths["package"]))

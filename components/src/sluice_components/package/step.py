@@ -42,5 +42,6 @@ def package(
         }
     facts = read_metadata(model)
     warnings, chosen = facts["warnings"], facts.get("estimator")
-    package.metadata.update(package_plain(paths, project, origin, warnings, chosen))
+    tuned = facts.get("threshold")
+    package.metadata.update(package_plain(paths, project, origin, warnings, chosen, tuned=tuned))
     return str(package.metadata["digest"])

@@ -1,6 +1,7 @@
 """The data model of the project file: a frozen model with one section per concern."""
 
 import json
+import math
 import re
 from collections.abc import Container, Iterable, Sequence
 from datetime import timedelta
@@ -23,6 +24,9 @@ from pydantic import (
 from pydantic.json_schema import WithJsonSchema
 from pydantic_core import PydanticCustomError
 from sluice_features.definition import ViewSpec
+from sluice_package.objective import (
+    Goal,
+)
 from sluice_package.portable.output_rule import OutputRule
 from sluice_package.schema import Column, ColumnType, Schema
 
@@ -97,6 +101,19 @@ def _parse_class(value: Any) -> Any:
     return str(int(value)) if isinstance(value, int) else value
 
 
+AUTO: Final = "auto"
+"""The value of `target.threshold` with which training chooses the threshold."""
+
+
+def _parse_threshold(value: Any, parse: ValidatorFunctionWrapHandler) -> Any:
+    try:
+        return parse(value)
+    except ValidationError:
+        raise InvalidValueError(
+            "must be a number above 0 and below 1, or `auto`", code="OutOfRange"
+        ) from None
+
+
 class Target(Section):
     """What the model predicts: the value of a column, or whether it is above a limit."""
 
@@ -120,9 +137,16 @@ class Target(Section):
 
     Defaults to the second class in sorted order, such as 1 or `yes`.
     """
-    threshold: float | None = Field(default=None, gt=0, lt=1)
+    threshold: Annotated[
+        Annotated[float, Field(gt=0, lt=1)] | Literal["auto"] | None,
+        WrapValidator(_parse_threshold),
+    ] = None
     """Predict the positive class if its probability is at least this value. The default is to
-    predict the more likely class."""
+    predict the more likely class.
+
+    `auto` chooses it by cross-validation: to minimize `objective.costs` if they are set, and
+    otherwise to predict the positive class as often as it occurs.
+    """
     name: ColumnName = Field(default_factory=_default_name)
     """Name of the target. Defaults to the column name, plus `_above` if `above` is set."""
 
@@ -135,6 +159,36 @@ class Target(Section):
                 code="ConflictingFields",
             )
         return self
+
+
+def _require_cost(value: float) -> float:
+    if not 0 < value < math.inf:
+        raise InvalidValueError(
+            f"a cost must be a finite number above 0, but it is {value:g}; only the ratio matters, "
+            "so use a small number for a cheap error",
+            code="OutOfRange",
+        )
+    return value
+
+
+class ErrorCosts(Section):
+    """The costs of a binary classifier's errors, in any one unit."""
+
+    false_positive: Annotated[float, AfterValidator(_require_cost)]
+    """Cost of a false alarm. It must be above 0."""
+    false_negative: Annotated[float, AfterValidator(_require_cost)]
+    """Cost of missing a row of the positive class. It must be above 0."""
+
+
+class StatedObjective(Section):
+    """What the model is for. Training, rollouts and monitoring choose their measures from it."""
+
+    goal: Goal
+    """`detect` a rare class, `classify`, `score` with a probability, or estimate an `amount`."""
+    costs: ErrorCosts | None = None
+    """The costs of errors (two classes only). `target.threshold: auto` minimizes them."""
+    inferred: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether `sluice.train` chose the goal, so that it does not count as your declaration."""
 
 
 def find_task(target: Target, columns: Iterable[Column]) -> Task:
@@ -720,10 +774,14 @@ class LeakageCheck(Section):
 
 
 class Checks(Section):
-    """Model checks in addition to metric limits. An omitted check produces at most a warning."""
+    """Model checks in addition to metric limits. A disabled check produces at most a warning."""
 
     constant: bool = False
     """Reject a model that predicts the same value for every row, except `sklearn.dummy` models."""
+    detection: bool = Field(default=True, exclude_if=bool)
+    """Reject a model that never predicts the class of interest, except `sklearn.dummy` models."""
+    objective: bool = Field(default=True, exclude_if=bool)
+    """With `champion`, reject a model that clearly fails at the champion's objective."""
     baseline: BaselineCheck | None = None
     """Require the model to beat a constant prediction."""
     stability: StabilityCheck | None = None
@@ -884,6 +942,8 @@ class Project(Section):
     """Data quality rules across columns, across rows and for the whole table."""
     target: Target
     """What the model predicts."""
+    objective: StatedObjective | None = Field(default=None, exclude_if=lambda value: value is None)
+    """What the model is for. Inferred from the training data if omitted."""
     entity: tuple[ColumnName, ...] = ()
     """Columns that identify a row, for display and lineage."""
     subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
@@ -961,7 +1021,8 @@ class Project(Section):
     def output_rule(self) -> OutputRule:
         """The limits of a numeric target, or the positive class and threshold."""
         if self.task is Task.CLASSIFICATION:
-            return OutputRule(positive=self.target.positive, threshold=self.target.threshold)
+            fixed = None if isinstance(self.target.threshold, str) else self.target.threshold
+            return OutputRule(positive=self.target.positive, threshold=fixed)
         column = next(column for column in self.columns if column.name == self.target.column)
         return OutputRule(minimum=column.minimum, maximum=column.maximum)
 

@@ -39,6 +39,7 @@ schema:
         " freshness: 7d}}"
     ),
     "target": "target: {{column: months_stayed, above: 12, name: loyal}}",
+    "objective": "#objective: {{goal: classify}}",
     "entity": "#entity: [signed_up, plan]",
     "subject": "#subject: customer_id",
     "mask": "#mask: [email]",

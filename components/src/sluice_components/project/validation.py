@@ -9,6 +9,9 @@ from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any
 
+from sluice_package.objective import (
+    Goal,
+)
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.errors import InvalidValueError
@@ -33,6 +36,7 @@ from sluice_components.project.config import (
     ServingMetric,
     ServingTest,
     Split,
+    StatedObjective,
     Target,
     Task,
     TemporalSplit,
@@ -213,6 +217,20 @@ def check_positive_class(columns: Columns, target: Target) -> Found:
         if getattr(target, key) is not None and find_task(target, columns) is Task.REGRESSION:
             message = "requires two classes; remove it, or use `above` to derive two classes"
             yield Problem(path=("target", key), code="RequiresTwoClasses", message=message)
+
+
+def check_objective(columns: Columns, target: Target, objective: StatedObjective | None) -> Found:
+    """Check that the goal and the costs fit the task."""
+    if objective is None:
+        return
+    task = find_task(target, columns)
+    if (objective.goal is Goal.AMOUNT) != (task is Task.REGRESSION):
+        goals = "`amount`" if task is Task.REGRESSION else "`detect`, `classify` or `score`"
+        message = f"`{objective.goal}` does not fit a {task}; use {goals}, or change `target`"
+        yield Problem(path=("objective", "goal"), code="InvalidObjective", message=message)
+    elif objective.costs and task is Task.REGRESSION:
+        message = "requires two classes; remove it"
+        yield Problem(path=("objective", "costs"), code="RequiresTwoClasses", message=message)
 
 
 def check_leaks(target: Target, features: Features) -> Found:
@@ -526,6 +544,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "views", "source", "target"), check_view_leaks),
     (("columns", "target"), check_target),
     (("columns", "target"), check_positive_class),
+    (("columns", "target", "objective"), check_objective),
     (("columns", "features"), check_features),
     (("target", "features"), check_leaks),
     (("columns", "time", "window", "split"), check_time),

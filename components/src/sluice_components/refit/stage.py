@@ -1,6 +1,7 @@
 """Fits the evaluated estimator again, on the training rows, the hold-out and the gap between them.
 
-Nothing is chosen or measured here. Features and parameters are those of the evaluated fit.
+Features and parameters are those of the evaluated fit. Only an automatic threshold is chosen again,
+because the probabilities of the final fit differ.
 """
 
 from collections.abc import Iterator, Mapping
@@ -10,10 +11,10 @@ from typing import Any
 import pandas as pd
 
 from sluice_components.dataset import Dataset, read_frame, write_frame
-from sluice_components.evaluation_report import FeatureSelection, unpack_report
+from sluice_components.evaluation_report import FeatureSelection, TunedThreshold, unpack_report
 from sluice_components.model_file import dump_model
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Estimator, Features
+from sluice_components.project.config import Estimator, Features, as_parameter
 from sluice_components.project.engine import EngineSettings
 from sluice_components.reviewed_rows import REVIEWED_BY
 from sluice_components.split.plan import SplitPlan, parse_plan, select_window
@@ -21,7 +22,7 @@ from sluice_components.split.sample import draw_sample
 from sluice_components.split.stage import select_labelled
 from sluice_components.split.target import derive_target
 from sluice_components.step_failure import report_permanent_failure
-from sluice_components.train.stage import train
+from sluice_components.train.stage import find_threshold, train
 
 Plain = dict[str, Any]
 
@@ -58,7 +59,10 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
     )
     Path(paths["model"]).parent.mkdir(parents=True, exist_ok=True)
     Path(paths["model"]).write_bytes(dump_model(fitted.model))
-    return fitted.facts() | chosen | {"training_digest": digest}
+    if (tuned := unpack_report(TunedThreshold, evaluated.get("threshold"))) and tuned.rule:
+        plan = plan | {"threshold": plan["threshold"] | {"positive": tuned.rule.positive}}
+    threshold = find_threshold(fitted, rows, plan | chosen | {"features": as_parameter(features)})
+    return fitted.facts() | chosen | threshold | {"training_digest": digest}
 
 
 def _select_rows(clean: str, plan: SplitPlan) -> pd.DataFrame:

@@ -30,6 +30,7 @@ from sluice_components.train.feature_use import Examples
 from sluice_components.train.own_function import add_columns, build_own_step
 from sluice_components.train.prediction_interval import calibrate, choose_calibration_rows
 from sluice_components.train.preprocessing import build_pipeline, use_dense_columns
+from sluice_components.train.threshold import ThresholdPlan, tune_threshold
 
 Plain = dict[str, Any]
 
@@ -108,7 +109,8 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
         plan: The `features` and `estimator` sections, the `target` name and the `seed`. For
             prediction intervals, `interval` is the coverage. Calibration uses the latest rows by
             the `time` column, or whole groups by the `by` columns. Feature selection also keeps
-            those groups together.
+            those groups together. `threshold` has the fields of a `ThresholdPlan`, if training
+            chooses the threshold.
         to: The output file.
 
     Returns:
@@ -131,10 +133,25 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
         inputs, truth = select_inputs(unseen, features.names), unseen[target].to_numpy()
         interval = {"interval": calibrate(trained.model, inputs, truth, coverage).model_dump()}
         trained = fit(examples.frame)
-    facts = trained.facts() | selection | interval
+    facts = trained.facts() | selection | interval | find_threshold(trained, frame, plan)
     Path(to).parent.mkdir(parents=True, exist_ok=True)
     Path(to).write_bytes(dump_model(trained.model))
     return {**facts, "training_digest": examples.digest}
+
+
+def find_threshold(fitted: FittedModel, frame: pd.DataFrame, plan: Plain) -> Plain:
+    """Return model metadata with the packed `threshold`, if the plan requests one."""
+    if "threshold" not in plan:
+        return {}
+    features, target = Features.model_validate(plan["features"]), plan["target"]
+    estimator, seed = Estimator.model_validate(plan["estimator"]), int(plan["seed"])
+
+    def fit(rows: pd.DataFrame) -> Any:
+        present = features.without([name for name in features.names if rows[name].isna().all()])
+        return train(rows, features=present, target=target, estimator=estimator, seed=seed).model
+
+    wanted = ThresholdPlan(target=target, features=features.names, **plan["threshold"])
+    return {"threshold": pack_report(tune_threshold(fitted.model, frame, fit, wanted))}
 
 
 def part_rows(frame: pd.DataFrame, plan: Plain) -> tuple[pd.DataFrame, pd.DataFrame]:

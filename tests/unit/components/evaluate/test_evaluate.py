@@ -123,7 +123,7 @@ def test_a_category_that_the_model_refuses_is_reported_with_a_remedy():
 def test_the_report_is_self_contained():
     page = html_report(evaluation(), "late & later")
     assert "<title>late &amp; later · Sluice</title>" in page
-    assert page.count("<figure") == 6
+    assert page.count("<figure") == 7
     assert page == html_report(evaluation(), "late & later")
     assert not re.search(r"(?:src|href)=[\"']https?:", page)
     assert "<script" not in page

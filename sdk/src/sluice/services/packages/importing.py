@@ -9,19 +9,25 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from pydantic import ValidationError
-from sluice_components.errors import ModelServerError
-from sluice_components.evaluation_report import format_value
+from sluice_components.errors import ComponentError, ModelServerError
+from sluice_components.evaluation_report import Comparison, format_value
+from sluice_components.imported.champion import compare_on_sample, list_warnings, skip_comparison
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.imported.stage import Imported, import_model
 from sluice_components.project.config import Registration
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.stage import RegistryLocation, register
-from sluice_components.registry import RegisteredVersion
+from sluice_components.registry import CHAMPION, RegisteredVersion, version_by_alias
 from sluice_components.registry_address import find_default_uri
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
+from sluice_core.errors import ModelNotFoundError
 from sluice_package.digest import MANIFEST
+from sluice_package.errors import PackageError
+from sluice_package.objective import (
+    read_objective,
+)
 from sluice_package.package import ModelPackage
 from sluice_package.trial import try_package
 
@@ -33,6 +39,7 @@ from sluice.services.notices import warn
 from sluice.services.project import parse_source, require_name
 from sluice.services.registry_access import open_registry
 from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.training.objective import parse_objective
 from sluice.services.usage import UsageError, check_usage
 
 NAMED_TWICE = "name each column only once in --fill and --keep-missing"
@@ -60,6 +67,8 @@ class ImportSettings:
     alias: str
     register_in: str
     workspace: Path
+    objective: str = ""
+    costs: Mapping[str, Any] | None = None
 
     def __post_init__(self) -> None:
         lists = {
@@ -110,6 +119,7 @@ class ImportSettings:
             personal=self.personal,
             fills=self.fills,
             keep_missing=self.keep_missing,
+            objective=parse_objective(self.objective, self.costs),
         )
 
 
@@ -122,15 +132,21 @@ class ImportOutcome:
     package: ModelPackage
     version: RegisteredVersion | None
     warnings: list[str]
+    champion: Comparison | None = None
+    """None if the sample has no labels, or the model has no champion."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return the result as plain values."""
-        return _to_dict(self.made, self.package, self.version) | {"warnings": self.warnings}
+        compared = {"champion": self.champion.model_dump(mode="json")} if self.champion else {}
+        return (
+            _to_dict(self.made, self.package, self.version) | compared | {"warnings": self.warnings}
+        )
 
     def describe(self) -> list[str]:
         """Return the result as lines of text, of which the last is the next step."""
         next_step = _format_next_step(self.package, self.version, self.settings)
-        return [*_describe(self.made, self.package), next_step]
+        compared = [f"champion: {self.champion.describe()}"] if self.champion else []
+        return [*_describe(self.made, self.package), *compared, next_step]
 
 
 def import_package(options: ImportSettings, on_step: Callable[[str], None]) -> ImportOutcome:
@@ -141,9 +157,31 @@ def import_package(options: ImportSettings, on_step: Callable[[str], None]) -> I
     warnings = [*made.warnings, *_check_server(made, package)]
     on_step("registering")
     version = _register(package, options) if options.name else None
+    champion = _compare(made, package, options) if options.name and options.target else None
+    warnings += list_warnings(champion) if champion else []
     return ImportOutcome(
-        settings=options, made=made, package=package, version=version, warnings=warnings
+        settings=options,
+        made=made,
+        package=package,
+        version=version,
+        warnings=warnings,
+        champion=champion,
     )
+
+
+def _compare(made: Imported, package: ModelPackage, options: ImportSettings) -> Comparison | None:
+    """Compare the package with the champion of its registry, unless it is the champion itself."""
+    try:
+        with open_registry(
+            options.place, options.workspace, options.register_in or None
+        ) as registry:
+            current = version_by_alias(registry.connect(), options.name, CHAMPION)
+            if current is None or current.digest == package.digest:
+                return None
+            with registry.open_package(f"models:/{options.name}/{current.version}") as champion:
+                return compare_on_sample(made, package, champion)
+    except (ComponentError, ModelNotFoundError, PackageError) as error:
+        return skip_comparison(f"the champion's package is unusable: {error}")
 
 
 @contextmanager
@@ -295,6 +333,7 @@ def _describe(made: Imported, package: ModelPackage) -> Iterator[str]:
         f"predictions: {answers}; identical to the original model's on all {package.profile.rows:,}"
         " rows"
     )
+    yield f"objective: {read_objective(package).describe()}"
     if metrics := package.metrics.get("metrics"):
         figures = ", ".join(f"{name} {format_value(value)}" for name, value in metrics.items())
         yield f"on the sample: {figures}"

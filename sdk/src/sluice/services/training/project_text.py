@@ -15,7 +15,7 @@ from sluice_components.draft.project import Draft
 from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
 from sluice_components.project.avro_schemas import list_schema_files
-from sluice_components.project.config import Project
+from sluice_components.project.config import Project, StatedObjective
 from sluice_components.project.load import build_project
 from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.yaml_document import Document, parse_document, read_text
@@ -36,7 +36,15 @@ class PreparedProject:
     """What was inferred from the table."""
 
 
-def infer_text(name: str, path: str, base: Path, target: str, *, is_frame: bool) -> Draft:
+def infer_text(  # noqa: PLR0913 - the last one is optional
+    name: str,
+    path: str,
+    base: Path,
+    target: str,
+    *,
+    is_frame: bool,
+    objective: StatedObjective | None = None,
+) -> Draft:
     """Infer the project file for a table, whose path is absolute, a URL or relative to `base`.
 
     Raises:
@@ -45,19 +53,21 @@ def infer_text(name: str, path: str, base: Path, target: str, *, is_frame: bool)
     """
     require_name(name)
     if is_frame:
-        return _infer_from_frame(name, path, base, target)
+        return _infer_from_frame(name, path, base, target, objective)
     is_relative = "://" not in path and not Path(path).is_absolute()
     source = parse_source({"path": str(base / path) if is_relative else path}, base)
     if source.path.startswith(".."):  # so that a saved project works in any folder
         source = source.model_copy(update={"path": str((base / path).resolve())})
-    return infer_project(name, source, base, target)
+    return infer_project(name, source, base, target, objective=objective)
 
 
 @lru_cache(maxsize=16)
-def _infer_from_frame(name: str, path: str, base: Path, target: str) -> Draft:
+def _infer_from_frame(
+    name: str, path: str, base: Path, target: str, objective: StatedObjective | None
+) -> Draft:
     """The path identifies the content, so a changed parameter does not profile the table again."""
     source = parse_source({"path": str(base / path)}, base)
-    return infer_project(name, source, base, target, keep_classes=True)
+    return infer_project(name, source, base, target, keep_classes=True, objective=objective)
 
 
 def read_draft(project: Path | Mapping[str, Any]) -> Draft:

@@ -1,0 +1,126 @@
+"""Determines a trained model's objective, and checks that the model can serve it."""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+from numpy.typing import NDArray
+from sklearn.pipeline import Pipeline
+from sluice_package.objective import (
+    Goal,
+    Objective,
+    choose_positive,
+    find_rare_class,
+)
+
+from sluice_components.evaluate.checks import ExaminedModel
+from sluice_components.evaluation_report import CheckResult, CheckState, Loss
+from sluice_components.holdout_predictions import (
+    AnyPredictions,
+    Predictions,
+    RegressionPredictions,
+    predict_again,
+)
+from sluice_components.model_inputs import class_text
+from sluice_components.objective import (
+    apply_stated,
+    count_classes,
+    find_loss,
+    measure_error_cap,
+)
+from sluice_components.project.config import StatedObjective
+
+MIN_POSITIVES: Final = 5
+"""On a hold-out with fewer, a useful model may flag no row by chance."""
+_MAX_REASONS: Final = 3
+
+
+def build_objective(
+    model: Any, learned: NDArray[Any], said: AnyPredictions, stated: StatedObjective | None
+) -> Objective:
+    """Return the objective, given the training targets and the hold-out predictions.
+
+    Raises:
+        TargetError: The stated objective does not fit the number of classes.
+    """
+    if isinstance(said, RegressionPredictions):
+        amount = Objective(
+            goal=Goal.AMOUNT,
+            loss=find_loss(_find_estimator(model)),
+            error_cap=measure_error_cap(said),
+            has_total=bool((learned >= 0).all() and (said.truth >= 0).all()),
+        )
+        return apply_stated(amount, stated, {})
+    counts = count_classes(learned)
+    rows = {name: counts.get(name, 0) for name in map(class_text, model.classes_)}
+    detects = said.rule.threshold is not None or find_rare_class(rows) is not None
+    inferred = Objective(
+        goal=Goal.DETECT if detects else Goal.CLASSIFY,
+        positive=choose_positive(rows, said.rule.positive),
+        has_probabilities=said.probability is not None,
+    )
+    return apply_stated(inferred, stated, rows, said.rule.positive)
+
+
+def check_probabilities(objective: Objective) -> CheckResult | None:
+    """Reject a scoring model that has no probabilities."""
+    if objective.goal is not Goal.SCORE or objective.has_probabilities:
+        return None
+    reason = (
+        "the objective `score` requires probabilities, but the estimator has none; choose one that "
+        "has `predict_proba`"
+    )
+    return CheckResult(name="probabilities", state=CheckState.FAILED, reason=reason)
+
+
+def check_detection(
+    one: ExaminedModel, objective: Objective, *, is_refused: bool
+) -> CheckResult | None:
+    """Report a model that never predicts the class of interest, if the project has such a class."""
+    said, name = one.said, objective.positive
+    if not isinstance(said, Predictions) or name is None or objective.goal is Goal.SCORE:
+        return None
+    place = said.classes.index(name)
+    is_dummy = type(_find_estimator(one.model)).__module__.startswith("sklearn.dummy")
+    if is_dummy or (said.predicted == place).any():
+        return None
+    positives = int((said.truth == place).sum())
+    remedy = _choose_remedy(said, objective)
+    if positives < MIN_POSITIVES:
+        again = predict_again(one.model, one.learned, said.at(np.zeros(len(one.learned), int)))
+        if (again.predicted == place).any():
+            remedy, is_refused = "hold out more rows", False
+    reason = (
+        f"the model never predicts the class {name!r}, which has {positives:,} of the "
+        f"{said.rows:,} hold-out rows; {remedy}"
+    )
+    if is_refused and (objective.goal is Goal.DETECT or said.rule.positive is not None):
+        reason += ", or allow it with `detection: false` under `checks`"
+        return CheckResult(name="detection", state=CheckState.FAILED, reason=reason)
+    return CheckResult(name="detection", state=CheckState.WARNING, reason=reason)
+
+
+def check_losses(losses: Sequence[Loss], *, is_refused: bool) -> CheckResult | None:
+    """Summarize the losses by the champion's objective, starting with those that are harm."""
+    if not losses:
+        return None
+    shown = sorted(losses, key=lambda one: not one.is_harm)[:_MAX_REASONS]
+    reason = f"compared with the champion, {'; '.join(one.reason for one in shown)}"
+    if is_refused and shown[0].is_harm:
+        reason += "; if this is intended, allow it with `objective: false` under `checks`"
+        return CheckResult(name="objective", state=CheckState.FAILED, reason=reason)
+    return CheckResult(name="objective", state=CheckState.WARNING, reason=reason)
+
+
+def _choose_remedy(said: Predictions, objective: Objective) -> str:
+    if said.probability is None:
+        return (
+            "it has no probabilities for a threshold, so choose an estimator with `predict_proba`"
+        )
+    if said.rule.threshold is None:
+        return "set `target.threshold: auto`, or the objective `score` if only probabilities matter"
+    return "check the costs and the threshold" if objective.costs else "set a lower `threshold`"
+
+
+def _find_estimator(model: Any) -> Any:
+    return model[-1] if isinstance(model, Pipeline) else model

@@ -1,0 +1,104 @@
+"""Completes a stated objective with the facts of a model and its data."""
+
+from collections.abc import Mapping
+from typing import Any, Final, Literal
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from sluice_package.objective import (
+    CAP_QUANTILE,
+    Costs,
+    Goal,
+    Objective,
+    infer_loss,
+)
+
+from sluice_components.errors import TargetError
+from sluice_components.holdout_predictions import RegressionPredictions
+from sluice_components.model_inputs import class_text
+from sluice_components.project.config import StatedObjective
+
+CLEAR_MINORITY: Final = 0.4
+"""A class with a smaller share is unlikely to be the larger one in the next training."""
+
+
+def count_classes(truth: NDArray[Any]) -> dict[str, int]:
+    """Return the row count of each class, in the order of a classifier's classes."""
+    counts = pd.Series(truth).value_counts().sort_index()
+    return {class_text(name): int(count) for name, count in counts.items()}
+
+
+def choose_detected_class(rows: Mapping[str, int]) -> str:
+    """Return the clear minority of two classes, or else the second class."""
+    limit = CLEAR_MINORITY * sum(rows.values())
+    return next((name for name in rows if rows[name] < limit), list(rows)[-1])
+
+
+def apply_stated(
+    inferred: Objective,
+    stated: StatedObjective | None,
+    rows: Mapping[str, int],
+    positive: str | None = None,
+) -> Objective:
+    """Return the inferred objective with the stated goal and costs.
+
+    Args:
+        inferred: The objective that follows from the model and its data.
+        stated: The objective of the project or import, if it has one.
+        rows: The row count of each class. Empty for a regression.
+        positive: The declared positive class.
+
+    Raises:
+        TargetError: The goal or the costs do not fit the number of classes.
+    """
+    if stated is None:
+        return inferred
+    require_fit(stated, len(rows))
+    if positive is None and stated.goal is Goal.DETECT:
+        positive = choose_detected_class(rows)
+    changes = {
+        "goal": stated.goal,
+        "is_declared": not stated.inferred,
+        "costs": stated.costs and Costs(**stated.costs.model_dump()),
+        "positive": inferred.positive if positive is None else positive,
+    }
+    return inferred.model_copy(update=changes)
+
+
+def require_fit(stated: StatedObjective, classes: int) -> None:
+    """Check an objective against the number of classes, which is 0 for a regression.
+
+    Raises:
+        TargetError: The goal or the costs do not fit.
+    """
+    is_binary = classes == 2  # noqa: PLR2004 - binary means two classes
+    goals = [Goal.CLASSIFY if classes else Goal.AMOUNT]
+    goals += [Goal.DETECT, Goal.SCORE] if is_binary else []
+    target = f"a target with {classes:,} classes" if classes else "a numeric target"
+    if stated.goal not in goals:
+        raise TargetError(
+            f"the objective `{stated.goal}` does not fit {target}; use "
+            + " or ".join(f"`{goal}`" for goal in goals),
+            code="InvalidObjective",
+        )
+    if stated.costs and not is_binary:
+        raise TargetError(
+            f"costs require two classes, so they do not fit {target}; remove them",
+            code="RequiresTwoClasses",
+        )
+
+
+def find_loss(estimator: Any) -> Literal["squared", "absolute"]:
+    """Return the error that a fitted regressor or LightGBM booster minimizes."""
+    if hasattr(estimator, "get_params"):
+        return infer_loss(type(estimator).__name__, estimator.get_params())
+    parameters = getattr(estimator, "params", None)
+    return infer_loss("", parameters if isinstance(parameters, dict) else {})
+
+
+def measure_error_cap(said: RegressionPredictions) -> float | None:
+    """Return the 99th percentile of the absolute errors. One outlier never affects it."""
+    errors = np.abs(said.truth - said.predicted)
+    cap = float(np.quantile(errors, CAP_QUANTILE, method="lower"))
+    return cap if 0 < cap < np.inf else None

@@ -1,0 +1,70 @@
+"""Applies the arguments `objective`, `costs` and `threshold` of `train` to a project."""
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from sluice_components.draft.project import Draft
+from sluice_components.project.config import StatedObjective
+from sluice_components.project.yaml_document import parse_document
+from sluice_package.objective import (
+    Goal,
+)
+
+from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
+from sluice.services.target import Target
+from sluice.services.training.objective import find_previous_objective, parse_objective
+from sluice.services.training.project_text import infer_text, read_draft
+
+
+def draft_request(
+    request: TrainingRequest, workspace: Path, target: Target
+) -> tuple[Draft, dict[str, Any]]:
+    """Return the text of the project, and the top-level keys to replace in it."""
+    data, changes = request.data, dict(request.config)
+    stated = parse_objective(request.objective, request.costs)
+    is_table = isinstance(data, Table)
+    draft = (
+        _infer(data, request, workspace, target) if isinstance(data, Table) else read_draft(data)
+    )
+    sections = {**parse_document(draft.text, PROJECT_FILE).values, **changes}
+    if request.threshold is not None and isinstance(sections.get("target"), dict):
+        changes["target"] = sections["target"] | {"threshold": request.threshold}
+    own = sections.get("objective")
+    if stated is not None:
+        kept = own if isinstance(own, dict) and not is_table else {}
+        goal = request.objective or kept.get("goal", stated.goal.value)
+        costs = request.costs or kept.get("costs")
+        changes["objective"] = {"goal": goal} | ({"costs": dict(costs)} if costs else {})
+    elif is_table and "objective" not in changes:
+        # The drafted goal may not fit a changed target, so the evaluation infers it again.
+        is_outdated = changes.keys() & {"target", "schema"}
+        changes["objective"] = None if is_outdated else sections["objective"] | {"inferred": True}
+    # The evaluation's notes name the objective that was finally used.
+    drafted = draft.objective and draft.objective.describe()
+    return replace(draft, findings=tuple(o for o in draft.findings if o != drafted)), changes
+
+
+def _infer(table: Table, request: TrainingRequest, workspace: Path, target: Target) -> Draft:
+    """Draft a project. Near the limit for a rare class, keep the goal of the previous version."""
+    infer = partial(
+        infer_text, table.name, table.path, request.base, table.target, is_frame=table.is_frame
+    )
+    if "target" in request.config:
+        return infer()
+    section = request.config.get("objective")
+    section = section if isinstance(section, dict) else {}
+    stated = parse_objective(
+        section.get("goal", request.objective), section.get("costs", request.costs)
+    )
+    draft = infer(objective=stated)
+    if stated or not (draft.objective and draft.objective.is_borderline):
+        return draft
+    previous = find_previous_objective(target, workspace, table.name)
+    others = {Goal.DETECT, Goal.CLASSIFY} - {draft.objective.section.goal}
+    if previous is None or previous.goal not in others:
+        return draft
+    draft = infer(objective=StatedObjective(goal=previous.goal))
+    note = f"kept the objective {previous.goal} of the previous version; `objective` changes it"
+    return replace(draft, findings=(*draft.findings, note))

@@ -1,0 +1,62 @@
+"""Parses the objective of a training or an import, and finds that of earlier versions."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+from sluice_components.errors import ComponentError, ProjectError
+from sluice_components.project.config import Registration, StatedObjective
+from sluice_components.registry import CHAMPION
+from sluice_core.errors import ModelNotFoundError
+from sluice_package.errors import PackageError
+from sluice_package.objective import (
+    Goal,
+    Objective,
+    read_objective,
+)
+
+from sluice.services.registry_access import Registry, open_registry
+from sluice.services.target import Target
+
+
+def parse_objective(goal: str | None, costs: Mapping[str, Any] | None) -> StatedObjective | None:
+    """Return the objective that the arguments state. Costs without a goal mean `detect`.
+
+    Raises:
+        ProjectError: The goal or a cost is invalid.
+    """
+    if not goal and costs is None:
+        return None
+    if goal and goal not in list(Goal):
+        raise ProjectError(
+            f"the objective {goal!r} is unknown; use one of {', '.join(Goal)}",
+            code="InvalidObjective",
+        )
+    try:
+        return StatedObjective.model_validate({"goal": goal or Goal.DETECT, "costs": costs})
+    except ValidationError:
+        raise ProjectError(
+            f"the costs {costs!r} are invalid; specify false_positive and false_negative, each as "
+            "a number above 0",
+            code="InvalidCosts",
+        ) from None
+
+
+def find_previous_objective(target: Target, workspace: Path, name: str) -> Objective | None:
+    """Return the objective of the champion, or else of the challenger, if either is readable."""
+    if not target.is_cluster and not (workspace / "mlflow.db").exists():
+        return None
+    with open_registry(target, workspace, None) as registry:
+        return _read_alias(registry, name, CHAMPION) or _read_alias(
+            registry, name, Registration().alias
+        )
+
+
+def _read_alias(registry: Registry, name: str, alias: str) -> Objective | None:
+    with suppress(ModelNotFoundError, PackageError, ComponentError):
+        number = registry.find_version(f"models:/{name}@{alias}").version
+        with registry.open_package(f"models:/{name}/{number}") as package:
+            return read_objective(package)
+    return None
