@@ -24,5 +24,6 @@ spec:
   # by: [] turns segments off, because 100 seconds give too few labels for each carrier
   - {name: better, metric: Accuracy, comparison: Paired, role: Objective, margin: "0", by: []}
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "2"}
-  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.05"}
+  # confirmBursts: false keeps the demo short; by default, the promotion waits for 700 requests
+  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.05", confirmBursts: false}
   rollback: {bake: 5s}

@@ -39,5 +39,5 @@ spec:
     - analysis: {gates: [slo], maxDuration: 10m}
   gates:
   - {name: better, metric: Accuracy, comparison: Paired, role: Objective, margin: "0"}
-  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.1"}
+  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.1", confirmBursts: false}
   rollback: {bake: 0s}
