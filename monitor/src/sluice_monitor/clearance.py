@@ -1,4 +1,4 @@
-"""Derives findings from the clearance that the operator reports. Performs no I/O."""
+"""Derives findings from the approvals and verdicts that the operator reports. Performs no I/O."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -13,11 +13,18 @@ from sluice_monitor.finding import Finding
 
 
 def assess_clearance(found: Assessment, deployment: Deployment) -> Assessment:
-    """Add the findings of a deployment that has a GovernancePolicy and a stable model."""
+    """Add the findings on whether the stable model's promotion and approval still hold."""
     return replace(found, findings=(*found.findings, *_list_findings(deployment)))
 
 
 def _list_findings(deployment: Deployment) -> Iterator[Finding]:
+    if deployment.overturned:
+        yield Finding(
+            signal=Signal.OVERTURNED,
+            alarm=True,
+            reason="VerdictOverturned",
+            message=deployment.overturned,
+        )
     governance = deployment.governance
     if governance is None or governance.stable is None or not deployment.stable.name:
         return

@@ -38,6 +38,8 @@ class Deployment:
     """The candidate, or else the revision of the last attempt if it is not the stable one."""
     is_on_trial: bool = False
     governance: GovernanceStatus | None = None
+    overturned: str = ""
+    """How late labels contradict the promotion of the stable revision."""
 
     @classmethod
     def from_object(cls, body: Object) -> Self:
@@ -64,6 +66,7 @@ class Deployment:
             challenger="" if challenger == stable.name else challenger,
             is_on_trial=status.candidate is not None,
             governance=status.governance,
+            overturned=status.follow_up.overturned if status.follow_up else "",
         )
 
     @property

@@ -43,6 +43,19 @@ def test_an_override_opens_an_incident_even_if_monitoring_is_disabled(model):
     assert "owner@example.com has overridden" in model.incidents[0].status.summary
 
 
+def test_an_overturned_promotion_opens_an_incident_until_it_is_accepted(model):
+    for follow_up, ending in (
+        ({"overturned": "run `sluice rollout undo`"}, "Open"),
+        ({}, "Recovered"),
+    ):
+        body = model.api.get(MODEL_DEPLOYMENT, model.namespace, NAME)
+        status = body["status"] | {"followUp": follow_up}
+        model.api.replace_status(MODEL_DEPLOYMENT, {**body, "status": status})
+        model.wait(3)
+        assert model.endings == [ending]
+    assert "sluice rollout undo" in model.incidents[0].status.summary
+
+
 def promote_under_override(model: MonitoredModel) -> None:
     model.promote("r2")
     report(model, "Overridden", override=OVERRIDE)

@@ -28,6 +28,8 @@ class Signal(StrEnum):
     """The stable model was rejected, or its approval has ended."""
     OVERRIDE = "Override"
     """An emergency override of the GovernancePolicy is in effect."""
+    OVERTURNED = "Overturned"
+    """Labels that arrived after the last promotion contradict its verdict."""
     DECAY = "Decay"
     """Delayed labels show worse results than on the hold-out set, overall or in one segment."""
     KPI_DECLINE = "KpiDecline"
@@ -50,7 +52,7 @@ class Signal(StrEnum):
 
 GOVERNANCE_SIGNALS = frozenset({Signal.APPROVAL_LAPSED, Signal.OVERRIDE})
 """Signals that only deployments with a GovernancePolicy have."""
-DATA_SIGNALS = tuple(one for one in Signal if one not in GOVERNANCE_SIGNALS)
+DATA_SIGNALS = tuple(one for one in Signal if one not in {*GOVERNANCE_SIGNALS, Signal.OVERTURNED})
 
 
 class ColumnStatus(StatusModel):

@@ -32,6 +32,7 @@ from sluice_operator.rollout.conditions import (
     format_failing_requests,
     is_between_attempts,
 )
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
@@ -164,6 +165,7 @@ class StatusView:
             )
             for one in (body.get("status") or {}).get("conditions", ())
             if one["type"] in {QUALITY_JUDGED, COMPATIBLE, FEATURES_VERIFIED, USERS_COUNTED}
+            and one.get("reason") != OVERTURNED  # a user has accepted it
             and all(one["type"] != current.type for current in self.conditions)
         )
         own = len(self.conditions) - len(self.external.conditions)

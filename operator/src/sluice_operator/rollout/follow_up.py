@@ -9,7 +9,7 @@ from sluice_core.types import Event, Window
 
 from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.message import Message
-from sluice_operator.rollout.concerns import find_concerns, format_concerns
+from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns
 from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.status import FollowUp, Status
 
@@ -42,6 +42,14 @@ def has_news(before: Status, after: Status, window: Window) -> bool:
     return bool(window.tally.cohorts or window.tally.is_partial or has_matured)
 
 
+def find_contradictions(spec: Spec, status: Status) -> Concerns:
+    """Return the findings against a promotion. During the bake, harm rolls it back instead."""
+    harmful = None if status.phase is Phase.BAKING else find_harmful_gate(spec, status)
+    return (
+        {harmful.name: Concern.HARM} if harmful else find_concerns(spec, status, Concern.SUSPECTED)
+    )
+
+
 def update_follow_up(spec: Spec, status: Status, now: datetime) -> tuple[Status, tuple[Event, ...]]:
     """Report when the gates no longer support the last promotion, or support it again."""
     before = status.follow_up
@@ -49,19 +57,17 @@ def update_follow_up(spec: Spec, status: Status, now: datetime) -> tuple[Status,
         return status, ()
     if now > before.until:
         return status if before.overturned else replace(status, follow_up=None), ()
-    concerns = dict(find_concerns(spec, status, Concern.SUSPECTED))
-    if status.phase is not Phase.BAKING and (harmful := find_harmful_gate(spec, status)):
-        concerns = {harmful.name: Concern.HARM}
+    concerns = find_contradictions(spec, status)
     if bool(concerns) == bool(before.overturned):
         return status, ()
     name, finding = status.stable.name, ""
     message = Message("VerdictRestored", f"The labels support the promotion of {name} again")
     if concerns:
+        found = format_concerns(status, concerns)
         finding = (
-            f"Labels that arrived after the promotion of {name} contradict it:"
-            f" {format_concerns(status, concerns)}. To return to {before.baseline}, run `sluice"
-            f" rollout undo {status.deployment}`"
+            f"Labels that arrived after the promotion of {name} contradict it. To return to"
+            f" {before.baseline}, run `sluice rollout undo {status.deployment}`. The {found}"
         )
-        message = Message(OVERTURNED, finding, gates=tuple(concerns))
+        message = Message(OVERTURNED, finding, detail=found)
     event = Event(at=now, reason=message.code, message=message, warning=bool(concerns))
     return replace(status, follow_up=replace(before, overturned=finding)), (event,)

@@ -322,10 +322,13 @@ def find_blocking(spec: Spec, status: Status, names: Iterable[str], to: int) -> 
 
 
 def find_time_limit(spec: Spec, analysis: AnalysisStep) -> timedelta:
-    """Return `maxDuration`, plus the time before a Paired gate can count its first label."""
+    """Return `maxDuration`, plus the time before a Paired gate can count its first label.
+
+    That is the maturity, and up to a third more, because pairs mature in whole cohorts.
+    """
     gates = (gate for gate in spec.gates if gate.name in analysis.gates and can_tally(gate))
     waits = (gate.labels.maturity for gate in gates if gate.labels)
-    return analysis.max_duration + max(waits, default=timedelta(0))
+    return analysis.max_duration + max(waits, default=timedelta(0)) * 4 // 3
 
 
 def format_unproven(status: Status, names: Iterable[str]) -> str:

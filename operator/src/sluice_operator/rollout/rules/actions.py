@@ -16,6 +16,7 @@ from sluice_operator.rollout.concerns import (
     find_open_gates,
     format_concerns,
 )
+from sluice_operator.rollout.follow_up import find_contradictions
 from sluice_operator.rollout.gates import find_blocking, find_objectives, find_unproven
 from sluice_operator.rollout.rules.attempts import start_attempt
 from sluice_operator.rollout.rules.promotion import start_promotion
@@ -146,20 +147,16 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
 
 
 def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
-    if not (
-        _targets_candidate(status, action) or (status.follow_up and _targets_stable(status, action))
-    ):
+    if status.follow_up and status.follow_up.overturned and _targets_stable(status, action):
+        concerns, status = find_contradictions(spec, status), replace(status, follow_up=None)
+    elif not _targets_candidate(status, action):
         return None
-    concerns = find_concerns(spec, status, Concern.SUSPECTED) or find_concerns(spec, status)
-    if status.follow_up and status.follow_up.overturned:
-        found = status.follow_up.overturned.partition(". To return")[0]
-        status = replace(status, follow_up=None)
-    elif concerns:
-        found = format_concerns(status, concerns)
-    else:
+    elif not (
+        concerns := find_concerns(spec, status, Concern.SUSPECTED) or find_concerns(spec, status)
+    ):
         why = Message("NothingToAccept", "is not possible: no gate reports a trade-off")
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
-    cause = _format_cause(action)
+    cause, found = _format_cause(action), format_concerns(status, concerns)
     message = Message("Accepted", f"{cause}; {found}", gates=tuple(concerns), detail=cause)
     return with_event(accept_concerns(status, concerns), seen.now, "Accepted", message)
 

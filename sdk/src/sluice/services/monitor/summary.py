@@ -11,6 +11,7 @@ from sluice.services.monitor.wording import ALARM, INFO, OK, SUSPECTED, Row, nam
 SIGNAL_TITLES: Final[dict[str, str]] = {
     Signal.APPROVAL_LAPSED: "Approval",
     Signal.OVERRIDE: "Emergency override",
+    Signal.OVERTURNED: "Promotion",
     Signal.DECAY: "Prediction quality",
     Signal.KPI_DECLINE: "Business metrics",
     Signal.FEATURE_SKEW: "Feature skew",
@@ -25,6 +26,7 @@ QUALITY_SIGNALS: Final = frozenset({Signal.REFUSED_ROWS, Signal.SILENCE})
 _ALARMS: Final[dict[str, str]] = {
     Signal.APPROVAL_LAPSED: "The serving model is no longer approved.",
     Signal.OVERRIDE: "An emergency override is in effect.",
+    Signal.OVERTURNED: "Late labels contradict the last promotion.",
     Signal.DECAY: "Predictions have become worse.",
     Signal.KPI_DECLINE: "A business metric has declined.",
     Signal.FEATURE_SKEW: "Served features differ from those in training.",
