@@ -38,7 +38,7 @@ _REHEARSE: Final = {"--candidate": "candidates"} | {
     f"--{name.replace('_', '-')}": name
     for name in (
         *("rate", "error_rate", "slow_rate", "accuracy", "disagreement", "mean_error"),
-        *("label_delay", "prometheus", "jobs"),
+        *("prevalence", "recall", "auc", "label_delay", "prometheus", "jobs"),
     )
 }
 _IMPACT: Final = {"--file": "projects"} | {
@@ -65,6 +65,9 @@ class Operations(ClientBase):
         accuracy: float = 0.9,
         disagreement: float = 0.05,
         mean_error: float = 1.0,
+        prevalence: float = 0.02,
+        recall: float = 0.5,
+        auc: float = 0.8,
         label_delay: str | timedelta = "1h",
         profile: str = "flat",
         prometheus: str = "",
@@ -83,7 +86,7 @@ class Operations(ClientBase):
             deployment: The name of a deployment, the path of a YAML file, or a ModelDeployment as
                 a dict.
             candidates: The candidates to simulate, such as `equal`, `errors=2`, `slow=5`,
-                `accuracy=1` or `mean-error=1.1`. Defaults to a range of them.
+                `accuracy=1`, `mean-error=1.1`, `recall=0.5` or `auc=5`. Defaults to several.
             rate: The total requests per second. Defaults to 20.
             error_rate: The share of stable's requests that fail. Defaults to 0.005.
             slow_rate: The share of stable's responses over the threshold. Defaults to 0.01.
@@ -91,6 +94,9 @@ class Operations(ClientBase):
             disagreement: The share of requests on which exactly one of stable and an equal
                 candidate is right.
             mean_error: For regression, stable's mean error, in the unit of the target.
+            prevalence: The share of rows in the class of interest.
+            recall: For Detection and Cost gates, stable's recall.
+            auc: For gates on probabilities, stable's ROC AUC.
             label_delay: The delay until a label arrives, such as `24h`.
             profile: How load and errors change over time, as in `sluice rehearse --profile`.
             prometheus: The URL of a Prometheus that has the last day's request and error rates.
@@ -118,6 +124,9 @@ class Operations(ClientBase):
             accuracy=_to_number(accuracy, "accuracy"),
             disagreement=_to_number(disagreement, "disagreement"),
             mean_error=_to_number(mean_error, "mean_error"),
+            prevalence=_to_number(prevalence, "prevalence"),
+            recall=_to_number(recall, "recall"),
+            auc=_to_number(auc, "auc"),
             label_delay=label_delay if isinstance(label_delay, timedelta) else str(label_delay),
             profile=_choose(choices.Profile, profile, "profile"),
             prometheus=prometheus,

@@ -26,6 +26,9 @@ _AccuracyOption = Annotated[
 _MeanErrorOption = Annotated[
     float, typer.Option(help="for regression: stable's mean error, in the unit of the target")
 ]
+_PrevalenceOption = Annotated[float, typer.Option(help="share of rows in the class of interest")]
+_RecallOption = Annotated[float, typer.Option(help="for Detection and Cost: stable's recall")]
+_AucOption = Annotated[float, typer.Option(help="for gates on probabilities: stable's ROC AUC")]
 _DisagreementOption = Annotated[float, typer.Option(help=_BOTH_WRONG)]
 _DelayOption = Annotated[str, typer.Option(help="delay until a label arrives, such as 24h")]
 _ProfileOption = Annotated[Profile, typer.Option(help="how load and errors change over time")]
@@ -72,6 +75,9 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     jobs: _JobsOption = 0,
     keep: _KeepOption = None,
     mean_error: _MeanErrorOption = 1.0,
+    prevalence: _PrevalenceOption = 0.02,
+    recall: _RecallOption = 0.5,
+    auc: _AucOption = 0.8,
     html: _HtmlOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -100,6 +106,9 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
         jobs=jobs,
         keep=keep,
         mean_error=mean_error,
+        prevalence=prevalence,
+        recall=recall,
+        auc=auc,
         target=target,
         typed=frozenset(name for name in line.params if is_typed(line, name)),
     )

@@ -5,6 +5,10 @@ from datetime import timedelta
 
 from typing_extensions import override
 
+from sluice_operator.simulation.population import AUC, PREVALENCE, RECALL
+
+_NEWER_FIELDS = frozenset({"mean_error", "prevalence", "recall", "auc"})
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Behaviour:
@@ -37,12 +41,20 @@ class Behaviour:
     """The model's odds of receiving a request, relative to the configured odds."""
     mean_error: float = 1.0
     """The mean absolute error of a regression, in the unit of the target."""
+    prevalence: float = PREVALENCE
+    """Share of rows in the class of interest. Only stable's value is used."""
+    recall: float = RECALL
+    """Share of those rows that the model flags."""
+    auc: float = AUC
+    """The ROC AUC of its probabilities."""
 
     @override
     def __repr__(self) -> str:
-        """Omit a mean error of 1, because saved rehearsals are looked up by this string."""
+        """Omit newer fields at their defaults, because this string identifies saved rehearsals."""
         known = (
-            one.name for one in fields(self) if one.name != "mean_error" or self.mean_error != 1
+            one.name
+            for one in fields(self)
+            if one.name not in _NEWER_FIELDS or getattr(self, one.name) != one.default
         )
         return f"Behaviour({', '.join(f'{name}={getattr(self, name)!r}' for name in known)})"
 

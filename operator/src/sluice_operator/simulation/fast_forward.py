@@ -127,10 +127,10 @@ class PrecomputedPolls:
         status = self.status
         for poll in range(1, self.polls + 1):
             window = self.runner.world.window(question, ahead=poll)
-            status = update_status(self.spec, status, self._observe(poll, window)).status
-            state = status.gates[question.gate]
-            yield window, state
-            question = replace(question, cursor=state.cursor)
+            if poll == 1 or not (window.tally and window.tally.is_partial):
+                status = update_status(self.spec, status, self._observe(poll, window)).status
+                question = replace(question, cursor=status.gates[question.gate].cursor)
+            yield window, status.gates[question.gate]
 
     def _observe(self, poll: int, *windows: Window) -> Observation:
         runner = self.runner
@@ -156,9 +156,9 @@ class PrecomputedPolls:
     def find_next_change(self) -> int:
         """Return the first poll at which a verdict changes or the core acts, else the last one.
 
-        Before a verdict changes, only elapsed time can make the core act, and a deadline that has
-        passed stays passed. If the core does not act at one poll, it therefore acts at no earlier
-        one.
+        Before a verdict, a concern or a proof for bursts changes, only elapsed time can make the
+        core act, and a deadline that has passed stays passed. If the core does not act at one poll,
+        it therefore acts at no earlier one.
         """
         news = min(self.polls, *(forecast.next_change for forecast in self.forecasts.values()))
         stays, moves = 0, news

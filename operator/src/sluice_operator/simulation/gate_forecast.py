@@ -12,16 +12,18 @@ from typing import Any, Protocol
 import numpy as np
 from sluice_core.types import Verdict, Window
 
+from sluice_operator.judge.burst_proof import is_safe_despite_bursts, log_burst_proof
 from sluice_operator.judge.bursts import NO_BURST_SUMS, accumulate_burst_sums
 from sluice_operator.judge.e_values import (
     GREATEST_E,
     POINTS,
+    BoolArray,
     FloatArray,
     exceeds_threshold,
     log_e_value,
 )
 from sluice_operator.judge.evidence import Evidence
-from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.hypothesis import ABSOLUTE, REJECTIONS, GateHypotheses
 from sluice_operator.judge.late_harm import SUSPICIOUS_E, accumulate_late_bets, log_late_e_value
 from sluice_operator.judge.paired_accuracy import PairedAccuracyTest
 from sluice_operator.judge.rate import RateTest
@@ -48,7 +50,7 @@ class GateForecast(Protocol):
 
     @property
     def next_change(self) -> int:
-        """The first poll that changes the verdict or the availability of counts."""
+        """The first poll that changes a finding or the availability of counts."""
         ...
 
     def window(self, poll: int) -> Window:
@@ -84,9 +86,10 @@ class StepwiseForecast:
 
     def __init__(self, now: GateState, coming: Iterator[tuple[Window, GateState]]) -> None:
         self._states, self._windows = [now], []
+        findings = _list_findings(now)
         for window, state in coming:
             self._windows.append(window)
-            if _get_verdict_and_error(state) != _get_verdict_and_error(now):
+            if state is not self._states[-1] and _list_findings(state) != findings:
                 break
             self._states.append(state)
 
@@ -108,8 +111,29 @@ class StepwiseForecast:
         return self._states[poll]
 
 
-def _get_verdict_and_error(state: GateState) -> tuple[Verdict, bool]:
-    return state.evidence.verdict, bool(state.error)
+def _list_findings(state: GateState) -> tuple[object, ...]:
+    """Return everything about a gate that the rules act on."""
+    evidence = state.evidence
+    is_confirmed = _may_confirm(state) and is_safe_despite_bursts(state.test, evidence)
+    concern = evidence.paired.concern if evidence.paired else None
+    return evidence.verdict, bool(state.error), is_confirmed, concern
+
+
+def _may_confirm(state: GateState) -> bool:
+    """Return whether a step may be waiting for the gate's proof for bursts."""
+    test = state.test
+    has_limit = test.comparison == ABSOLUTE or test.kind == REJECTIONS
+    return has_limit and test.max_burst > 1 and state.evidence.verdict is Verdict.SAFE
+
+
+def _find_proof_changes(state: GateState, counts: FloatArray) -> BoolArray:
+    """Return the polls at which the proof for bursts differs from now. It can also lapse."""
+    stable, candidate = state.evidence.stable, state.evidence.candidate
+    now = np.array([stable.total, stable.bad, candidate.total, candidate.bad], dtype=np.float64)
+    totals = np.tile(now, (len(counts) + 1, 1))
+    totals[1:, -counts.shape[1] :] += counts.cumsum(axis=0)
+    holds = exceeds_threshold(log_burst_proof(state.test, totals), state.test.alpha_safe)
+    return np.asarray(holds[1:] != holds[0])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,6 +183,8 @@ class VectorizedForecast:
             Verdict.SAFE: harmful,
             Verdict.INCONCLUSIVE: harmful | (enough & exceeds_threshold(log_safe, test.alpha_safe)),
         }[evidence.verdict]
+        if _may_confirm(now):
+            changes = changes | _find_proof_changes(now, counts)
         return cls(
             before=evidence,
             window_of=window_of,

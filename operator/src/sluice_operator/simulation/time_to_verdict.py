@@ -7,19 +7,36 @@ little evidence, and a hundred polls can cover days.
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 
 import numpy as np
+from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, OnInconclusive, Spec, Step
 from sluice_core.phase import Phase
-from sluice_core.types import DesiredTraffic, GateQuery, Observation, Revision, Verdict
+from sluice_core.types import DesiredTraffic, GateQuery, Observation, Revision, Verdict, Window
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS, compute_burst_factors
 from sluice_operator.judge.e_values import POINTS, SAFE_TILTS, exceeds_threshold, log_e_value
-from sluice_operator.rollout.gate_defaults import fill_gate
-from sluice_operator.rollout.gates import build_queries, create_gate_states
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.update import update
+from sluice_operator.rollout.gate_defaults import fill_gate, fill_gate_defaults
+from sluice_operator.rollout.gates import (
+    build_hypotheses,
+    build_queries,
+    can_tally,
+    create_gate_states,
+    find_time_limit,
+)
 from sluice_operator.rollout.segment_columns import remove_segments
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
+from sluice_operator.simulation.requests_needed import needs_burst_proof, simulate_requests
+from sluice_operator.simulation.tallies import (
+    SIZES,
+    choose_population,
+    find_verdict_seconds,
+    get_gate_builder,
+)
 from sluice_operator.simulation.trial import MIN_POLL_INTERVAL, STABLE_URI, Users
 from sluice_operator.simulation.world import World
 
@@ -35,6 +52,8 @@ WIDER_MARGINS = {
     Comparison.PAIRED: (0.005, 0.01, 0.02, 0.03, 0.05),
 }
 """Margins to try instead of one that takes too long."""
+WIDER_FACTORS = (1.5, 2.0, 3.0)
+"""Multiples of the margin to try for the metrics that are always Paired."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +93,10 @@ class StepFeasibility:
     wait: TimeToVerdict
     alternatives: tuple[tuple[str, TimeToVerdict], ...] = ()
     """Alternative settings, each with the time that the proof would take."""
+    maturity: timedelta = timedelta(0)
+    """The part of `allowed` that `labels.maturity` adds to `maxDuration`."""
+    earlier: float | None = None
+    """The candidate's requests in earlier steps, if this step needs the proof for bursts."""
 
     @property
     def is_feasible(self) -> bool:
@@ -83,36 +106,52 @@ class StepFeasibility:
 
 def check_feasibility(spec: Spec, users: Users, seed: int = 1) -> Iterator[StepFeasibility]:
     """Yield the feasibility of each gate in each analysis step, with alternatives if too slow."""
-    for number, step, place in _find_analyses(spec):
-        assert step.analysis is not None
-        for name in step.analysis.gates:
-            found = StepFeasibility(
-                step=number,
-                title=step.title,
-                gate=name,
-                place=place,
-                allowed=step.analysis.max_duration,
-                on_inconclusive=step.analysis.on_inconclusive,
-                wait=estimate_time_to_verdict(
-                    spec.gate(name), place, users, step.analysis.max_duration, seed
-                ),
-            )
-            yield (
-                found
-                if found.is_feasible
-                else replace(found, alternatives=_find_alternatives(spec, found, users))
-            )
+    spec, requests = fill_gate_defaults(spec, frozenset(Metric)), 0.0
+    for number, step, place in _list_steps(spec):
+        duration = (step.pause.duration if step.pause else None) or timedelta(0)
+        if step.analysis is not None:
+            duration = step.analysis.min_duration
+            for found in _check_step(spec, number, place, users, seed, requests=requests):
+                duration = max(duration, min(found.wait.median or found.allowed, found.allowed))
+                ways = () if found.is_feasible else _find_alternatives(spec, found, users)
+                yield replace(found, alternatives=ways)
+        requests += duration.total_seconds() * _find_candidate_rate(place, users)
 
 
-def _find_analyses(spec: Spec) -> Iterator[tuple[int, Step, TrafficShare]]:
+def _check_step(  # noqa: PLR0913 - the position in the rollout takes three
+    spec: Spec, number: int, place: TrafficShare, users: Users, seed: int, *, requests: float
+) -> Iterator[StepFeasibility]:
+    step, *rest = spec.strategy.plan[number:]
+    assert step.analysis is not None
+    later = {name for one in rest if one.analysis for name in one.analysis.gates}
+    allowed = find_time_limit(spec, step.analysis)
+    for gate in map(spec.gate, step.analysis.gates):
+        earlier = requests if needs_burst_proof(gate) and gate.name not in later else None
+        yield StepFeasibility(
+            step=number,
+            title=step.title,
+            gate=gate.name,
+            place=place,
+            allowed=allowed,
+            on_inconclusive=step.analysis.on_inconclusive,
+            wait=estimate_time_to_verdict(gate, place, users, allowed, seed, earlier=earlier),
+            maturity=allowed - step.analysis.max_duration,
+            earlier=earlier,
+        )
+
+
+def _find_candidate_rate(place: TrafficShare, users: Users) -> float:
+    return users.traffic.per_second * (place.weight or place.mirror) / 100
+
+
+def _list_steps(spec: Spec) -> Iterator[tuple[int, Step, TrafficShare]]:
     place = TrafficShare()
     for number, step in enumerate(spec.strategy.plan):
         if step.set_weight is not None:
             place = TrafficShare(weight=step.set_weight)
         elif step.mirror is not None:
             place = replace(place, mirror=step.mirror.percent)
-        elif step.analysis is not None:
-            yield number, step, place
+        yield number, step, place
 
 
 def _find_alternatives(
@@ -120,34 +159,59 @@ def _find_alternatives(
 ) -> tuple[tuple[str, TimeToVerdict], ...]:
     """Return other traffic splits, and the smallest margin that is proven in time."""
     gate = spec.gate(found.gate)
+    estimate = partial(
+        estimate_time_to_verdict, users=users, allowed=found.allowed, seed=1, earlier=found.earlier
+    )
     ways: list[tuple[str, TimeToVerdict]] = []
     for place in (TrafficShare(mirror=100), TrafficShare(weight=50)):
         other = replace(found.place, weight=place.weight, mirror=place.mirror)
         if other != found.place and (place.weight or found.place.weight):
             if place.weight and gate.comparison is Comparison.PAIRED:
                 continue
-            ways.append(
-                (place.words, estimate_time_to_verdict(gate, place, users, found.allowed, seed=1))
-            )
-    is_share = gate.metric is Metric.REJECTION_RATE
-    for margin in WIDER_MARGINS[Comparison.ABSOLUTE if is_share else gate.comparison]:
+            ways.append((place.words, estimate(gate, place)))
+    for margin in _list_margins(gate):
         if margin > gate.margin:
             wider = gate.model_copy(update={"margin": margin})
-            wait = estimate_time_to_verdict(wider, found.place, users, found.allowed, seed=1)
+            wait = estimate(wider, found.place)
             if wait.within >= FEASIBLE_CHANCE:
                 ways.append((f"margin {margin:g}", wait))
                 break
     return tuple(ways)
 
 
-def estimate_time_to_verdict(
-    gate: Gate, place: TrafficShare, users: Users, allowed: timedelta, seed: int
+def _list_margins(gate: Gate) -> tuple[float, ...]:
+    if gate.metric in PAIRED_ONLY:
+        return tuple(one * gate.margin for one in WIDER_FACTORS if one * gate.margin < 1)
+    is_share = gate.metric is Metric.REJECTION_RATE
+    return WIDER_MARGINS[Comparison.ABSOLUTE if is_share else gate.comparison]
+
+
+def uses_tally(gate: Gate) -> bool:
+    """Return whether the simulator judges a gate on the rows of a `Population`."""
+    return can_tally(gate) and (gate.metric in PAIRED_ONLY or gate.labels is not None)
+
+
+def estimate_time_to_verdict(  # noqa: PLR0913 - the last is optional
+    gate: Gate,
+    place: TrafficShare,
+    users: Users,
+    allowed: timedelta,
+    seed: int,
+    *,
+    earlier: float | None = None,
 ) -> TimeToVerdict:
-    """Estimate how long one gate takes to prove safety under one traffic split."""
+    """Estimate how long one gate takes to prove safety under one traffic split.
+
+    Given the candidate's `earlier` requests, the time includes the proof that allows for bursts.
+    """
     gate = fill_gate(gate)
     is_ratio = gate.comparison is Comparison.RELATIVE and gate.metric is not Metric.REJECTION_RATE
     simulate = _simulate_polls if is_ratio and (gate.max_burst or 1) > 1 else _simulate_proof
-    times = sorted(simulate(gate, place, users, seed * 1000 + run) for run in range(RUNS))
+    simulate = _simulate_tally if uses_tally(gate) else simulate
+    times = sorted(
+        max(simulate(gate, place, users, run), _simulate_bursts(gate, place, users, run, earlier))
+        for run in range(seed * 1000, seed * 1000 + RUNS)
+    )
     return TimeToVerdict(
         median=_quantile(times, 0.5),
         most=_quantile(times, 0.9),
@@ -158,6 +222,32 @@ def estimate_time_to_verdict(
 def _quantile(times: Sequence[float], share: float) -> timedelta | None:
     time = times[min(int(share * len(times)), len(times) - 1)]
     return None if np.isinf(time) else timedelta(seconds=time)
+
+
+def _simulate_bursts(
+    gate: Gate, place: TrafficShare, users: Users, seed: int, earlier: float | None
+) -> float:
+    """Return the seconds until the proof that allows for bursts holds, or 0 if none is due."""
+    if earlier is None or not (rate := _find_candidate_rate(place, users)):
+        return 0.0
+    shares = {Metric.REJECTION_RATE: 0.0, Metric.LATENCY_EXCEEDANCE: users.stable.slow}
+    share = shares.get(gate.metric, users.stable.error_rate)
+    seconds = simulate_requests(gate, share, seed, earlier) / rate
+    return seconds if seconds <= HORIZON.total_seconds() else np.inf
+
+
+def _simulate_tally(gate: Gate, place: TrafficShare, users: Users, seed: int) -> float:
+    """Return the seconds until a gate on a tally is Safe, or infinity."""
+    builder = get_gate_builder(gate, choose_population(gate.metric, users.stable, users.stable))
+    test, rate = build_hypotheses(gate), users.traffic.per_second * place.mirror / 100
+    for level, size in enumerate(SIZES):
+        if not gate.min_samples <= size <= rate * HORIZON.total_seconds():
+            continue
+        window = Window(gate=gate.name, tally=builder.sample(level, seed))
+        if update(test, Evidence(), window).verdict is Verdict.SAFE:
+            delay = users.traffic.label_delay.total_seconds()
+            return find_verdict_seconds(size / rate, delay, test.maturity)
+    return np.inf
 
 
 def _simulate_proof(gate: Gate, place: TrafficShare, users: Users, seed: int) -> float:

@@ -5,20 +5,24 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 import numpy as np
-from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.api.metric import ERROR_METRICS
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb
 
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
+from sluice_operator.rollout.concerns import find_concerns, find_open_gates
+from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import (
-    find_awaited_gates,
+    find_blocking,
     find_harmful_gate,
     find_objectives,
-    find_unproven,
+    find_time_limit,
 )
 from sluice_operator.rollout.reconcile import DesiredState, Reconciliation
 from sluice_operator.rollout.segment_columns import remove_segments
-from sluice_operator.rollout.status import PauseReason, PreviewStage, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, PreviewStage, Status
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic
 from sluice_operator.simulation.fast_forward import FastForward
 from sluice_operator.simulation.profile import Profile
@@ -29,12 +33,12 @@ STABLE_URI = "models:/rehearsal/stable"
 POLLS_PER_BLOCK = 256
 """The number of polls that are sampled at a time."""
 MAX_DURATION = timedelta(days=30)
-"""A rollout that takes longer is reported as unfinished."""
+"""A rollout that exceeds the time limits of its steps by this much is reported as unfinished."""
 MIN_POLL_INTERVAL = timedelta(seconds=5)
 MAX_POLLS = 20_000
 """The limit on planned polls per rollout. Longer plans are polled less often."""
 _MINUTE = timedelta(minutes=1)
-_ENDED_BY_USERS = frozenset(
+_ENDED_BY_USERS = CONCERN_PAUSES | frozenset(
     {PauseReason.INCONCLUSIVE, PauseReason.UNPROVEN, PauseReason.UNAPPROVED, PauseReason.MANUAL}
 )
 
@@ -92,14 +96,18 @@ class RolloutResult:
 
 def choose_poll_interval(spec: Spec) -> timedelta:
     """Return the operator's poll interval, or a longer one to keep multi-day plans fast."""
-    planned = spec.rollback.bake
+    seconds = int(_sum_time_limits(spec).total_seconds() / MAX_POLLS)
+    return max(MIN_POLL_INTERVAL, timedelta(seconds=seconds))
+
+
+def _sum_time_limits(spec: Spec) -> timedelta:
+    planned, spec = spec.rollback.bake, fill_gate_defaults(spec, ())
     for step in spec.strategy.plan:
         if step.analysis is not None:
-            planned += step.analysis.max_duration
+            planned += find_time_limit(spec, step.analysis)
         if step.pause is not None and step.pause.duration is not None:
             planned += step.pause.duration
-    seconds = int(planned.total_seconds() / MAX_POLLS)
-    return max(MIN_POLL_INTERVAL, timedelta(seconds=seconds))
+    return planned
 
 
 def run_trial(trial: Trial, seed: int) -> RolloutResult:
@@ -111,7 +119,7 @@ def run_trial(trial: Trial, seed: int) -> RolloutResult:
     runner = FastForward(
         world=world, desired=DesiredState(spec=trial.spec), poll_interval=trial.poll
     )
-    for result in runner.run(status, MAX_DURATION):
+    for result in runner.run(status, MAX_DURATION + _sum_time_limits(trial.spec)):
         progress.add(result)
         if progress.needs_user:
             break
@@ -129,7 +137,7 @@ def _build_world(trial: Trial, seed: int) -> World:
         begins = timedelta(minutes=2 + 30 * float(chance.random()))
         traffic = replace(traffic, incidents=(*traffic.incidents, Incident(begins=begins)))
     models = {STABLE_URI: trial.users.stable, trial.spec.model.uri: trial.candidate}
-    is_regression = any(gate.metric is Metric.MEAN_ABSOLUTE_ERROR for gate in trial.spec.gates)
+    is_regression = any(gate.metric in ERROR_METRICS for gate in trial.spec.gates)
     task = REGRESSION if is_regression else CLASSIFICATION
     return World(behaviours=models, traffic=traffic, seed=seed, block=POLLS_PER_BLOCK, task=task)
 
@@ -169,16 +177,14 @@ class _TrialRun:
             if event.reason in {"RollingBack", "Promoting"}:
                 self.decided = event.at
                 self.cause = self._cause(result.spec, status, event.message)
+        if self.needs_user and status.pause is not None:
+            self.cause = _format_undecided(result.spec, status, status.pause.message)
 
     def _cause(self, spec: Spec, status: Status, message: str) -> str:
         gate = find_harmful_gate(spec, status)
         if gate is not None:
             return gate.name
-        return (
-            ""
-            if status.phase is Phase.PROMOTING
-            else _format_undecided(self.trial.spec, status, message)
-        )
+        return "" if status.phase is Phase.PROMOTING else _format_undecided(spec, status, message)
 
     @property
     def needs_user(self) -> bool:
@@ -210,8 +216,6 @@ class _TrialRun:
         end = self._end(status)
         moment = self.decided if end in {TrialOutcome.PROMOTED, TrialOutcome.ROLLED_BACK} else None
         exposed, troubled = world.answered(self.candidate)
-        if end is TrialOutcome.PAUSED and status.pause is not None:
-            self.cause = _format_undecided(self.trial.spec, status, status.pause.message)
         return RolloutResult(
             end=end,
             cause=self.cause,
@@ -242,5 +246,8 @@ class _TrialRun:
 
 def _format_undecided(spec: Spec, status: Status, message: str) -> str:
     """List the gates that stayed undecided, or return `message` if there are none."""
-    missing = find_unproven(status, (*find_awaited_gates(spec, status), *find_objectives(spec)))
+    if concerns := find_concerns(spec, status, Concern.SUSPECTED):
+        return f"{', '.join(concerns)} awaiting acceptance"
+    objectives = find_blocking(spec, status, find_objectives(spec), status.step + 1)
+    missing = (*find_open_gates(spec, status), *objectives)
     return f"{', '.join(dict.fromkeys(missing))} undecided" if missing else message

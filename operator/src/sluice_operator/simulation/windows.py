@@ -1,10 +1,12 @@
 """Builds the windows on which gates are evaluated, from simulated counts."""
 
+from bisect import bisect_right
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 import numpy as np
+from sluice_core.tally import Tally
 from sluice_core.types import (
     Arm,
     CategoryCounts,
@@ -17,6 +19,12 @@ from sluice_core.types import (
 )
 
 from sluice_operator.simulation.behaviour import Traffic
+from sluice_operator.simulation.tallies import (
+    SIZES,
+    choose_population,
+    find_usable_seconds,
+    get_builder,
+)
 from sluice_operator.simulation.traffic import (
     CLASSES,
     DIFFERENT_PREDICTIONS,
@@ -39,6 +47,7 @@ from sluice_operator.simulation.traffic import (
 )
 
 _ZERO = timedelta(0)
+_NO_NEWS = Tally(is_partial=True)
 _KINDS = {
     "Accuracy": LABELS,
     "MeanAbsoluteError": ERRORS,
@@ -82,10 +91,43 @@ def build_window(
     users: SimulatedUsers, question: GateQuery, end: int, behaviour: BehaviourOf, traffic: Traffic
 ) -> Window:
     """Build the window that a query returns after `end` polls."""
+    if question.tally:
+        return _build_tally_window(users, question, end, behaviour)
     first, begin = _parse_cursor(question.cursor) or (end, end)
     span = WindowRange(users=users, first=first, begin=begin, end=end)
     found = _READERS[find_kind(question)](span, question, behaviour, traffic)
     return Window(gate=question.gate, cursor=f"poll={end};first={first}", **found)
+
+
+def _build_tally_window(
+    users: SimulatedUsers, question: GateQuery, end: int, behaviour: BehaviourOf
+) -> Window:
+    """Return a new tally if the usable pairs have reached the next of `SIZES`.
+
+    The cursor holds the position in `SIZES` instead of the last poll.
+    """
+    assert question.tally
+    first, known = _parse_cursor(question.cursor) or (end, 0)
+    usable = _count_usable_polls(users, question.maturity, first, end)
+    level = bisect_right(SIZES, sum(users.counts(PAIRS, question.candidate, first, usable))) - 1
+    tally = _NO_NEWS
+    if level > known:
+        models = behaviour(question.stable), behaviour(question.candidate)
+        population = choose_population(question.metric, *models)
+        tally = get_builder(question.metric, question.tally, population).sample(level, users.seed)
+    return Window(gate=question.gate, cursor=f"poll={max(level, known)};first={first}", tally=tally)
+
+
+def _count_usable_polls(
+    users: SimulatedUsers, maturity: timedelta | None, first: int, end: int
+) -> int:
+    """Return how many polls have labels and are in a mature cohort, and at least `first`."""
+    began, now = (users.ends[at - 1] if at else users.start for at in (first, end))
+    polls = users.labelled_before(now, end)
+    if maturity:
+        seconds = find_usable_seconds((now - began).total_seconds(), maturity.total_seconds())
+        polls = min(polls, users.polls_before(began + timedelta(seconds=seconds), end))
+    return max(polls, first)
 
 
 def build_columns(
@@ -102,7 +144,7 @@ def build_columns(
         who = (question.stable, question.candidate) if relative else (question.candidate,)
         kept = (1, int(question.metric not in _NEVER_BAD))
         return np.hstack([_get_rows(users, kind, name, ends, 2) * kept for name in who])
-    if kind == PAIRS:
+    if kind == PAIRS and not question.tally:
         labelled = [users.labelled_before(users.ends[at - 1], at) if at else 0 for at in ends]
         first = max(labelled[0], _count_labelled_before_start(users, question))
         known = [max(at, first) for at in labelled]
@@ -135,7 +177,7 @@ def _count_labelled_before_start(users: SimulatedUsers, question: GateQuery) -> 
 def find_kind(question: GateQuery) -> str:
     """Return the kind of counts that a query needs."""
     if question.comparison == "Paired":
-        return _PAIRED_KINDS.get(question.metric, PAIRS)
+        return PAIRS if question.tally else _PAIRED_KINDS.get(question.metric, PAIRS)
     if question.metric == "LatencyExceedance":
         return SLOW_BY_EDGE if question.threshold is None else SLOW
     return _KINDS.get(question.metric, REQUESTS)

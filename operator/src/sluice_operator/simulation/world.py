@@ -59,6 +59,7 @@ class World:
     traffic no longer change."""
     task: str = ""
     """The models' task. With it, rollouts get the built-in guardrails and the gate defaults."""
+    _uris: dict[str, str] = field(init=False, default_factory=dict)
     _users: SimulatedUsers = field(init=False)
 
     def __post_init__(self) -> None:
@@ -77,8 +78,9 @@ class World:
         )
 
     def behaviour(self, revision: str) -> Behaviour:
-        """Return the behaviour of a running revision."""
-        return self.behaviours.get(self.running[revision][0], _USUAL)
+        """Return the behaviour of a revision. Labels can arrive after it has stopped."""
+        run = self.running.get(revision)
+        return self.behaviours.get(run[0] if run else self._uris[revision], _USUAL)
 
     def observe(self, name: str) -> ServingStatus:
         """Return the current serving status."""
@@ -91,6 +93,7 @@ class World:
         """Start the desired revisions, and change routes once those gaining traffic are ready."""
         for revision in routing.revisions:
             self.running.setdefault(revision.name, (revision.uri, self.now))
+            self._uris[revision.name] = revision.uri
         if self.router_down:
             raise ServingEngineError(ROUTER_DOWN_MESSAGE, code="RouterUnreachable")
         if not self._blocked(routing) and not self.router_deaf:

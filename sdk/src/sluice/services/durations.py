@@ -1,10 +1,30 @@
-"""Formats durations for people."""
+"""Formats durations for people, and parses the delay of labels."""
 
+from datetime import timedelta
 from typing import Final
+
+from sluice_core.api.scalars import parse_duration
+from sluice_core.errors import SpecError
 
 _UNITS: Final = ((86_400.0, "days"), (3_600.0, "h"), (60.0, "min"))
 _MIN_UNITS: Final = 2.0
 """A unit is used only if the duration is at least this many times the unit."""
+
+
+def parse_label_delay(delay: str | timedelta) -> timedelta:
+    """Return the value of --label-delay.
+
+    Raises:
+        SpecError: It is invalid or negative.
+    """
+    if isinstance(delay, timedelta):
+        if delay < timedelta(0):
+            raise SpecError("--label-delay must not be negative", code="InvalidDuration")
+        return delay
+    try:
+        return parse_duration(delay)
+    except ValueError as error:
+        raise SpecError(f"--label-delay {delay}: {error}", code="InvalidDuration") from error
 
 
 def format_seconds(seconds: float | None) -> str:

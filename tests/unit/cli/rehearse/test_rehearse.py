@@ -36,7 +36,7 @@ spec:
     - analysis: {gates: [slo], maxDuration: 20m}
   gates:
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "1.5"}
-  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.02"}
+  - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.02", confirmBursts: false}
   rollback: {bake: 2m}
 """
 (EQUAL,) = parse_candidates(["equal"], Behaviour())

@@ -31,6 +31,7 @@ def build_advice(
 
 def _format_too_slow(found: StepFeasibility, users: Users) -> str:
     rate = users.traffic.per_second
+    bursts = "" if found.earlier is None else " and to rule out bursts (confirmBursts)"
     outlook = (
         f"is inconclusive in {1 - found.wait.within:.0%} of rollouts"
         if found.wait.within
@@ -39,7 +40,7 @@ def _format_too_slow(found: StepFeasibility, users: Users) -> str:
     return (
         f"Step {found.step + 1} ({found.title} at {found.place.words}) {outlook}: at {rate:g}"
         f" request{'' if rate == 1 else 's'}/s, gate {found.gate} needs {_format_wait(found.wait)}"
-        " to pass a candidate as good as stable, but the step ends after"
+        f" to pass a candidate as good as stable{bursts}, but the step ends after"
         f" {format_seconds(found.allowed.total_seconds())} (then {found.on_inconclusive.value})."
         f" {_format_alternatives(found)}"
     )
@@ -60,7 +61,7 @@ def _format_alternatives(found: StepFeasibility) -> str:
         and (found.wait.median is None or wait.median < found.wait.median)
     ]
     longer = (
-        [f"a maxDuration of {format_seconds(found.wait.most.total_seconds())}"]
+        [f"a maxDuration of {format_seconds((found.wait.most - found.maturity).total_seconds())}"]
         if found.wait.most
         else []
     )

@@ -8,7 +8,17 @@ from typing import Any
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 
-_FORMATS = "equal, errors=TIMES, slow=TIMES, accuracy=POINTS, mean-error=TIMES"
+_FORMATS = (
+    "equal, errors=TIMES, slow=TIMES, accuracy=POINTS, mean-error=TIMES, recall=TIMES, auc=POINTS"
+)
+_TITLES = {
+    "errors": "{size}x errors",
+    "slow": "{size}x slow responses",
+    "mean-error": "{size}x mean error",
+    "recall": "{size}x recall",
+    "accuracy": "{points} less accurate",
+    "auc": "{points} less ROC AUC",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,17 +33,8 @@ class SimulatedCandidate:
     def title(self) -> str:
         """The display name."""
         kind, _, size = self.name.partition("=")
-        match kind:
-            case "errors":
-                return f"{size}x errors"
-            case "slow":
-                return f"{size}x slow responses"
-            case "mean-error":
-                return f"{size}x mean error"
-            case "accuracy":
-                return f"{size} point{'' if size == '1' else 's'} less accurate"
-            case _:
-                return "as good as stable"
+        points = f"{size} point{'' if size == '1' else 's'}"
+        return _TITLES.get(kind, "as good as stable").format(size=size, points=points)
 
 
 def parse_candidates(names: Sequence[str], stable: Behaviour) -> tuple[SimulatedCandidate, ...]:
@@ -78,4 +79,12 @@ def _changes(kind: str, size: float, stable: Behaviour) -> dict[str, Any]:
                 "wrong": min(stable.wrong + loss, 1.0),
             }
         case _:
-            return {}
+            return _change_detection(kind, size, stable)
+
+
+def _change_detection(kind: str, size: float, stable: Behaviour) -> dict[str, Any]:
+    if kind == "recall" and 0 <= size <= 1:
+        # It flags as many rows, so each missed positive is also a false alarm.
+        mistakes = 2 * stable.prevalence * stable.recall * (1 - size)
+        return {"recall": size * stable.recall, "wrong": min(stable.wrong + mistakes, 1.0)}
+    return {"auc": stable.auc - size / 100} if kind == "auc" and size >= 0 else {}

@@ -4,9 +4,11 @@ from sluice_operator.simulation.profile import Profile
 
 __all__ = [
     "DEFAULT_CANDIDATES",
+    "DETECTION_CANDIDATES",
     "ERROR_RATE",
     "RATE",
     "REGRESSION_CANDIDATES",
+    "SCORE_CANDIDATES",
     "SLOW_RATE",
     "Profile",
 ]
@@ -23,10 +25,8 @@ DEFAULT_CANDIDATES = (
     "accuracy=2",
     "accuracy=3",
 )
-REGRESSION_CANDIDATES = (
-    *(name for name in DEFAULT_CANDIDATES if not name.startswith("accuracy")),
-    "mean-error=1.05",
-    "mean-error=1.1",
-    "mean-error=1.25",
-)
-"""The defaults for a policy with a gate on the mean absolute error."""
+_COMMON = tuple(name for name in DEFAULT_CANDIDATES if not name.startswith("accuracy"))
+REGRESSION_CANDIDATES = (*_COMMON, "mean-error=1.05", "mean-error=1.1", "mean-error=1.25")
+"""The defaults for a policy with a gate on the mean absolute or squared error."""
+DETECTION_CANDIDATES = (*_COMMON, "recall=0.9", "recall=0.75", "recall=0.5")
+SCORE_CANDIDATES = (*_COMMON, "auc=2", "auc=5", "auc=10")

@@ -1,7 +1,7 @@
 """Sets up the simulations of a rehearsal, runs them, and builds the report."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -10,20 +10,33 @@ from math import inf
 from pathlib import Path
 from typing import Final
 
-from sluice_core.api.metric import Metric
-from sluice_core.api.scalars import parse_duration
-from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.api.metric import ERROR_METRICS, Metric
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
+from sluice_operator.simulation.population import (
+    AUC,
+    FLAG_METRICS,
+    PRECISION,
+    PREVALENCE,
+    RECALL,
+    SCORE_METRICS,
+)
 from sluice_operator.simulation.profile import Profile
-from sluice_operator.simulation.time_to_verdict import check_feasibility
+from sluice_operator.simulation.tallies import GROWTH
+from sluice_operator.simulation.time_to_verdict import check_feasibility, uses_tally
 from sluice_operator.simulation.trial import Trial, Users, choose_poll_interval
 
-from sluice.services.durations import format_seconds
+from sluice.services.durations import format_seconds, parse_label_delay
 from sluice.services.notices import inform
 from sluice.services.rehearse.advice import build_advice
 from sluice.services.rehearse.candidate import parse_candidates
-from sluice.services.rehearse.choices import DEFAULT_CANDIDATES, REGRESSION_CANDIDATES
+from sluice.services.rehearse.choices import (
+    DEFAULT_CANDIDATES,
+    DETECTION_CANDIDATES,
+    REGRESSION_CANDIDATES,
+    SCORE_CANDIDATES,
+)
 from sluice.services.rehearse.parallel import TrialPlan, run_trials
 from sluice.services.rehearse.policy import Policy
 from sluice.services.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline
@@ -57,6 +70,9 @@ class RehearseOptions:
     """The number of processes, or 0 for one per core."""
     keep: Path | None
     mean_error: float = 1.0
+    prevalence: float = PREVALENCE
+    recall: float = RECALL
+    auc: float = AUC
     target: Target = field(default_factory=Target)
     typed: frozenset[str] = frozenset()
     """The options that the user specified. They take precedence over a cluster's traffic."""
@@ -96,6 +112,7 @@ class RehearseOptions:
                 f"--mean-error {self.mean_error:g}: must be a finite number greater than 0",
                 code="OutOfRange",
             )
+        self._check_classifier()
         stable = Behaviour(
             error_rate=errors,
             slow=slow,
@@ -103,12 +120,23 @@ class RehearseOptions:
             worse=self.disagreement / 2,
             better=self.disagreement / 2,
             mean_error=self.mean_error,
+            prevalence=self.prevalence,
+            recall=self.recall,
+            auc=self.auc,
         )
         return Users(
-            traffic=Traffic(per_second=rate, label_delay=_parse_delay(self.label_delay)),
+            traffic=Traffic(per_second=rate, label_delay=parse_label_delay(self.label_delay)),
             stable=stable,
             profile=self.profile,
         )
+
+    def _check_classifier(self) -> None:
+        given = (("--prevalence", self.prevalence, 0), ("--recall", self.recall, 0))
+        for option, value, lowest in (*given, ("--auc", self.auc, 0.5)):
+            if not lowest < value < 1:
+                raise SpecError(
+                    f"{option} {value:g}: must be above {lowest} and below 1", code="OutOfRange"
+                )
 
     def _measure(self, deployment: ModelDeployment) -> BaselineTraffic | None:
         if self.target.is_cluster and (self.prometheus or "rate" not in self.typed):
@@ -121,17 +149,6 @@ class RehearseOptions:
         return None
 
 
-def _parse_delay(delay: str | timedelta) -> timedelta:
-    if isinstance(delay, timedelta):
-        if delay < timedelta(0):
-            raise SpecError("--label-delay must not be negative", code="InvalidDuration")
-        return delay
-    try:
-        return parse_duration(delay)
-    except ValueError as error:
-        raise SpecError(f"--label-delay {delay}: {error}", code="InvalidDuration") from error
-
-
 class Rehearsal:
     """The simulated rollouts of one policy.
 
@@ -142,9 +159,7 @@ class Rehearsal:
     def __init__(self, policy: Policy, options: RehearseOptions) -> None:
         self._policy, spec = policy, policy.spec
         self._users = users = options.build_users(policy.deployment)
-        is_regression = any(gate.metric is Metric.MEAN_ABSOLUTE_ERROR for gate in spec.gates)
-        usual = REGRESSION_CANDIDATES if is_regression else DEFAULT_CANDIDATES
-        candidates = parse_candidates(options.candidates or usual, users.stable)
+        candidates = parse_candidates(options.candidates or _choose_candidates(spec), users.stable)
         self._samples = [TrialStatistics(candidate=one) for one in candidates]
         poll = choose_poll_interval(spec)
         self._plan = TrialPlan(
@@ -183,6 +198,47 @@ class Rehearsal:
         )
 
 
+def _choose_candidates(spec: Spec) -> tuple[str, ...]:
+    """Return candidates that are worse in the ways that the policy measures."""
+    metrics = {gate.metric for gate in spec.gates}
+    kinds = (
+        ({Metric.ACCURACY}, DEFAULT_CANDIDATES),
+        (ERROR_METRICS, REGRESSION_CANDIDATES),
+        (FLAG_METRICS, DETECTION_CANDIDATES),
+        (SCORE_METRICS, SCORE_CANDIDATES),
+    )
+    names = (name for measured, usual in kinds if metrics & measured for name in usual)
+    return tuple(dict.fromkeys(names)) or DEFAULT_CANDIDATES
+
+
+def _list_approximations(spec: Spec, stable: Behaviour) -> Iterator[str]:
+    metrics = {gate.metric for gate in spec.gates}
+    positives = f"{100 * stable.prevalence:.4g}% positives"
+    if any(gate.by for gate in spec.gates):
+        yield "Segments (`by`) are not simulated, and may need more labels."
+    if metrics & FLAG_METRICS:
+        yield (
+            f"Detection and Cost assume {positives}, {stable.recall:.0%} recall and"
+            f" {PRECISION:.0%} precision, and react only to recall= candidates."
+        )
+    if metrics & SCORE_METRICS:
+        yield (
+            f"Gates on probabilities assume {positives} and calibrated models with a ROC AUC of"
+            f" {stable.auc:g}, and react only to auc= candidates."
+        )
+    if Metric.CLASS_RECALL in metrics:
+        yield "ClassRecall assumes two equally large classes; rare classes need more labels."
+    if Metric.PREDICTED_TOTAL in metrics:
+        yield "No candidate moves the predicted total."
+    if names := ", ".join(gate.name for gate in spec.gates if uses_tally(gate)):
+        yield (
+            f"The labels for {names} are complete, and are checked whenever they have grown by"
+            f" {GROWTH - 1:.0%}."
+        )
+    if any(step.mirror for step in spec.strategy.plan):
+        yield "The built-in guardrails that depend on the model's objective are not simulated."
+
+
 def log_count(activity: str, total: int) -> Callable[[], None]:
     """Return a function to call after each finished item. It reports the progress a few times."""
     numbers = count(1)
@@ -199,8 +255,7 @@ def _format_assumptions(users: Users, plan: TrialPlan, samples: Sequence[TrialSt
     stable, traffic = users.stable, users.traffic
     interval = format_seconds(plan.trials[0].poll.total_seconds())
     runs = {sample.runs for sample in samples}
-    has_segments = any(gate.by for gate in plan.trials[0].spec.gates)
-    note = " Segments (`by`) are not simulated, and may need more labels." if has_segments else ""
+    note = "".join(f" {one}" for one in _list_approximations(plan.trials[0].spec, stable))
     count = f"{min(runs)} to {max(runs)}" if len(runs) > 1 else f"{max(runs)}"
     return (
         f"Simulated {count} rollout{'' if runs == {1} else 's'} per candidate, with gates checked"
