@@ -1,20 +1,16 @@
 """`sluice rollout plan`: explain a deployment file before it is applied."""
 
-from pathlib import Path
-
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.plan import Plan, format_strategy, list_notes, plan_file
-from sluice.services.target import Target
+from sluice.services.plan import Plan, format_strategy, list_notes, list_warnings
 
 from sluice_cli.options import Output
 from sluice_cli.output import TitledPanel, console, print_json
 
 
-def show_plans(file: Path, target: Target, output: Output) -> None:
+def show_plans(plans: list[Plan], output: Output) -> None:
     """Print the plan of each deployment in a file."""
-    plans = plan_file(file, target)
     if output is Output.JSON:
         print_json(plans[0] if len(plans) == 1 else plans)
         return
@@ -26,6 +22,7 @@ def _render_plan(one: Plan) -> RenderableType:
     origin = format_strategy(one)
     quality = Text(one["quality"]["message"], style="" if one["quality"]["required"] else "yellow")
     notes = Text("\n".join(list_notes(one)))
+    notes.highlight_words(list_warnings(one), "yellow")
     return TitledPanel(
         one["name"], Text(origin), _step_table(one), _gate_table(one), quality, notes
     )

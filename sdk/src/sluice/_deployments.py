@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
+_PLAN_ARGUMENTS: Final = {
+    f"--{name}": name.replace("-", "_") for name in ("rate", "label-coverage", "label-delay")
+}
 _ARGUMENTS: Final = {
     f"--{name}": name.replace("-", "_")
     for name in ("file", "port", "host", "label-maturity", "label-default")
@@ -160,10 +163,29 @@ class Deployments(ClientBase):
         ]
 
     @public
-    def plan(self, manifest: Manifest) -> list[RolloutPlan]:
-        """Return the steps and gates of each ModelDeployment in a manifest, without applying it."""
-        from sluice.services.plan import build_plans, list_notes
+    def plan(
+        self,
+        manifest: Manifest,
+        *,
+        rate: float | None = None,
+        label_coverage: float = 1.0,
+        label_delay: str | timedelta = "0s",
+    ) -> list[RolloutPlan]:
+        """Return the steps and gates of each ModelDeployment in a manifest, without applying it.
 
+        Args:
+            manifest: A YAML file, a dict or a list of dicts.
+            rate: The predictions per second that the forecast of days assumes. Defaults to 1.
+            label_coverage: The share of the predictions that get a label.
+            label_delay: The delay until a label arrives, such as `24h`.
+        """
+        from sluice.services.durations import parse_label_delay
+        from sluice.services.plan import build_plans, list_notes
+        from sluice.services.plan_forecast import LabelTraffic
+
+        with use_arguments(_PLAN_ARGUMENTS):
+            delay = parse_label_delay(label_delay)
+            traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=delay)
         wanted, file = _load(manifest)
         return [
             RolloutPlan(
@@ -173,7 +195,9 @@ class Deployments(ClientBase):
                 notes=tuple(map(reword, list_notes(one))),
                 details=one,
             )
-            for one in build_plans(wanted, str(file or "manifest"), self._target)
+            for one in build_plans(
+                wanted, str(file or "manifest"), self._target, traffic, self._workspace
+            )
         ]
 
     @public

@@ -6,10 +6,14 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.retention import set_retention
+from sluice.services.target import Target
+from sluice_package.seal import seal
 from support.admission.objects import ERRORS, SLO, deployment, template
 from support.cli import command_line
 from support.cli.printed import assert_error
 from support.messages import assert_message
+from support.models.packages import LOAN_CONTRACT, amount_package, loan_profile, write_model
 
 BORROWING = deployment(gates=[], gateTemplates=[{"name": "house"}])
 
@@ -129,3 +133,65 @@ def test_a_file_with_only_templates_has_no_plan(tmp_path, kind):
     refused = sluice(tmp_path, "rollout", "plan", "-f", "churn.yaml")
     assert refused.returncode == 1
     assert_error(refused.stderr, "MissingDeployment", "ModelDeployment")
+
+
+DETECTION = {"name": "quality", "metric": "Detection", "role": "Objective"}
+
+
+def plan_shadow(folder: Path, gate: dict, *options: str, **spec) -> dict:
+    written(folder, deployment(strategy={"type": "Shadow"}, gates=[gate], **spec))
+    done = sluice(folder, "rollout", "plan", "-f", "churn.yaml", "-o", "json", *options)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def test_the_days_follow_from_the_rate_the_coverage_and_the_delay(tmp_path):
+    options = ("--rate", "2", "--label-coverage", "0.25", "--label-delay", "48h")
+    gate = plan_shadow(tmp_path, DETECTION, *options)["gates"][0]
+    needed = gate["labelsNeeded"][0]
+    assert needed["positives"] == round(0.02 * needed["labels"])
+    assert needed["days"] == pytest.approx(2 + needed["labels"] / 0.5 / 86_400, rel=1e-3)
+    assert (gate["forecast"]["isReachable"], gate["forecast"]["warnings"]) == (True, [])
+
+
+def test_a_verdict_beyond_the_time_limit_is_reported_with_remedies(tmp_path):
+    forecast = plan_shadow(tmp_path, DETECTION, "--rate", "0.02")["gates"][0]["forecast"]
+    assert forecast["isReachable"] is False
+    assert_message(forecast["warnings"][0], "out of reach", "7 days", "maxDuration", "margin")
+
+
+def test_a_maturity_beyond_the_retention_is_reported(tmp_path):
+    set_retention(Target(home=tmp_path / ".sluice"), 30)
+    gate = DETECTION | {"labels": {"maturity": "1440h", "default": "ok"}}
+    forecast = plan_shadow(tmp_path, gate)["gates"][0]["forecast"]
+    assert (forecast["isReachable"], forecast["limitDays"]) == (False, 87)
+    assert_message(forecast["warnings"][0], "60 days", "30 days", "61")
+
+
+def test_the_package_determines_the_built_in_guardrails(tmp_path):
+    amount_package(tmp_path / "model")
+    plan = plan_shadow(tmp_path, SLO, model={"uri": (tmp_path / "model").as_uri()})
+    assert plan["packageProblem"] is None
+    assert "MeanSquaredError" in {gate["metric"] for gate in plan["builtinGateDetails"]}
+
+
+@pytest.mark.parametrize("option", ["--rate=0", "--rate=nan", "--label-coverage=2"])
+def test_impossible_traffic_is_refused(tmp_path, option):
+    written(tmp_path, deployment())
+    refused = sluice(tmp_path, "rollout", "plan", "-f", "churn.yaml", option)
+    assert_error(refused.stderr, "OutOfRange", option.partition("=")[0])
+
+
+def test_the_forecast_uses_the_holdout_results(tmp_path):
+    classes = [
+        {"name": name, "rows": rows, "recall": 0.8, "precision": 0.4}
+        for name, rows in zip(LOAN_CONTRACT.classes, (995, 5), strict=True)
+    ]
+    model, metrics = tmp_path / "model", {"per_class": classes, "metrics": {}}
+    write_model(model, None)
+    seal(
+        model, contract=LOAN_CONTRACT, profile=loan_profile(), lineage={}, metrics=metrics, card=""
+    )
+    gate = plan_shadow(tmp_path, DETECTION, model={"uri": model.as_uri()})["gates"][0]
+    assert_message(gate["forecast"]["basis"], "0.5%", "80%", "40%")
+    assert gate["labelsNeeded"][0]["positives"] == round(0.005 * gate["labelsNeeded"][0]["labels"])

@@ -4,18 +4,33 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
-from sluice_cli.options import Output, OutputOption, with_target_excluding
+from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target_excluding
 
 
-@with_target_excluding()
-def plan(
+@with_target_excluding("workspace")
+def plan(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     file: Annotated[Path, typer.Option("--file", "-f", help="a ModelDeployment")],
+    rate: Annotated[
+        float | None, typer.Option(help="predictions per second", show_default="1")
+    ] = None,
+    label_coverage: Annotated[
+        float, typer.Option(help="share of the predictions that get a label")
+    ] = 1.0,
+    label_delay: Annotated[
+        str, typer.Option(help="delay until a label arrives, such as 24h")
+    ] = "0s",
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Show the steps and gates of a ModelDeployment file, with each gate's error probabilities."""
+    """Show the steps and gates of a ModelDeployment file, and forecast the time to a verdict."""
+    from sluice.services.durations import parse_label_delay
+    from sluice.services.plan import plan_file
+    from sluice.services.plan_forecast import LabelTraffic
+
     from sluice_cli.plan import show_plans
 
-    show_plans(file, target, output)
+    traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=parse_label_delay(label_delay))
+    show_plans(plan_file(file, target, traffic, workspace), output)

@@ -1,10 +1,13 @@
 """Explains the steps and gates of a ModelDeployment before it is applied."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.gate import OnHarm
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
@@ -19,31 +22,58 @@ from sluice_core.api.v1alpha1 import (
 )
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
+from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
-from sluice_operator.rollout.gate_defaults import fill_gate
+from sluice_operator.rollout.gate_defaults import fill_gate, fill_gate_defaults
 from sluice_operator.rollout.gates import find_objectives
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.segment_columns import supports_segments
-from sluice_operator.simulation.labels_needed import SEGMENTS, estimate_labels
+from sluice_operator.simulation.labels_needed import SEGMENTS
+from sluice_operator.simulation.requests_needed import needs_burst_proof, simulate_requests
 
 from sluice.services.home import open_home
-from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_limits
+from sluice.services.hypotheses import (
+    describe_harm,
+    describe_safety,
+    describe_segment_limits,
+    describe_trade_off,
+)
 from sluice.services.notices import warn_about_cluster
-from sluice.services.target import Target, format_hint
+from sluice.services.plan_forecast import (
+    CLUSTER_RETENTION,
+    LabelForecast,
+    LabelTraffic,
+    format_assumptions,
+    format_estimate,
+)
+from sluice.services.plan_model import PlannedModel, read_model
+from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
 
 if TYPE_CHECKING:
     from sluice.services.cluster.objects import ClusterObjects
 
 Plan = dict[str, Any]
+_ASSUMED_TRAFFIC = LabelTraffic()
 
 
-def plan_file(file: Path, target: Target) -> list[Plan]:
+def plan_file(
+    file: Path,
+    target: Target,
+    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
+    workspace: Path = DEFAULT_WORKSPACE,
+) -> list[Plan]:
     """Return the plan of each ModelDeployment in a file."""
-    return build_plans(load_documents(file), str(file), target)
+    return build_plans(load_documents(file), str(file), target, traffic, workspace)
 
 
-def build_plans(found: Documents, source: str, target: Target) -> list[Plan]:
+def build_plans(
+    found: Documents,
+    source: str,
+    target: Target,
+    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
+    workspace: Path = DEFAULT_WORKSPACE,
+) -> list[Plan]:
     """Return the plan of each ModelDeployment, using the given templates and the applied ones.
 
     Raises:
@@ -57,10 +87,16 @@ def build_plans(found: Documents, source: str, target: Target) -> list[Plan]:
             code="MissingDeployment",
         )
     warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
-    return [
-        _build_plan(wanted, place.in_force(wanted.spec, found.gates), target)
-        for wanted in found.deployments
-    ]
+    retention = place.read_retention() if isinstance(place, Home) else CLUSTER_RETENTION
+    forecast = partial(
+        LabelForecast, traffic=traffic, retention=retention, is_cluster=target.is_cluster
+    )
+    plans = []
+    for wanted in found.deployments:
+        spec = place.in_force(wanted.spec, found.gates)
+        model = read_model(spec.model.uri, target, workspace, Path(source).parent)
+        plans.append(_build_plan(wanted, spec, target, model, forecast))
+    return plans
 
 
 def _open_objects(target: Target) -> "Home | ClusterObjects":
@@ -71,18 +107,33 @@ def _open_objects(target: Target) -> "Home | ClusterObjects":
     return ClusterObjects(target)
 
 
-def _build_plan(wanted: ModelDeployment, spec: Spec, target: Target) -> Plan:
+def _build_plan(
+    wanted: ModelDeployment,
+    spec: Spec,
+    target: Target,
+    model: PlannedModel,
+    forecast: Callable[..., LabelForecast],
+) -> Plan:
     own = {gate.name for gate in wanted.spec.gates}
-    whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric))
-    builtin = whole.gates[len(spec.gates) :]
-    # A plan does not load the model, so it covers one with feature views too.
-    viewed = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric), has_views=True)
+    add = partial(add_builtin_gates, spec, CLASSIFICATION, set(Metric), objective=model.objective)
+    whole, viewed = add(), add(has_views=True)
+    builtin, filled = whole.gates[len(spec.gates) :], fill_gate_defaults(spec, set(Metric))
     return {
         "name": wanted.metadata.name,
         "strategy": spec.strategy.type.value,
         "filled": spec.strategy.steps != wanted.spec.strategy.steps,
         "steps": list(_list_steps(spec)),
-        "gates": [_gate_to_dict(gate, own, spec) for gate in spec.gates],
+        "gates": [
+            _gate_to_dict(gate, own, spec)
+            | forecast(gate=filled.gate(gate.name), spec=filled, figures=model.figures).to_dict()
+            for gate in spec.gates
+        ],
+        "objective": model.purpose or None,
+        "packageProblem": model.problem or None,
+        "builtinGateDetails": [
+            {"name": gate.name, "metric": gate.metric.value, **_describe_hypotheses(gate)}
+            for gate in builtin
+        ],
         "builtinGates": [gate.name for gate in builtin],
         "builtinGatesWithViews": [gate.name for gate in viewed.gates[len(spec.gates) :]],
         "quality": _describe_quality(spec, builtin, target),
@@ -109,7 +160,11 @@ def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> 
         ):
             message += " With onInconclusive: Proceed, the rollout may continue without a verdict."
         return {"required": True, "message": message}
-    guardrails = [one.name for one in (*gates, *builtin) if one.metric is not Metric.REJECTION_RATE]
+    guardrails = [
+        one.name
+        for one in (*gates, *builtin)
+        if one.metric is not Metric.REJECTION_RATE and one.on_harm is not OnHarm.PAUSE
+    ]
     message = (
         "Prediction quality is not judged before the promotion: no gate that a step waits for"
         " checks accuracy or error, so a worse model can be promoted."
@@ -195,15 +250,32 @@ def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
         "maxBurst": fill_gate(gate).max_burst,
         "detectLateHarm": bool(fill_gate(gate).detect_late_harm),
         "minSamples": gate.min_samples,
-        "harmIf": describe_harm(gate),
-        "safeIf": describe_safety(gate),
+        **_describe_hypotheses(gate),
         **_describe_segments(gate),
-        "labelsNeeded": [one._asdict() for one in estimate_labels(gate)],
+        "requestsNeeded": _count_requests(gate)
+        if awaited or gate.role is GateRole.OBJECTIVE
+        else None,
         "alpha": gate.alpha,
         "alphaSafe": gate.alpha_safe,
         "awaitedIn": awaited,
         "from": _gate_origin(gate, own),
     }
+
+
+def _describe_hypotheses(gate: Gate) -> Plan:
+    only_pauses = gate.metric is Metric.PREDICTED_TOTAL
+    return {
+        "harmIf": describe_harm(gate),
+        "safeIf": describe_safety(gate),
+        "tradeOffIf": None if only_pauses else describe_trade_off(gate) or None,
+        "onHarm": (OnHarm.PAUSE if only_pauses else gate.on_harm or OnHarm.ROLLBACK).value,
+    }
+
+
+def _count_requests(gate: Gate) -> int | None:
+    """Return the requests without a failure that the proof for bursts needs, if there is one."""
+    requests = simulate_requests(gate) if needs_burst_proof(gate) else inf
+    return None if requests == inf else round(float(f"{requests:.2g}"))
 
 
 def _describe_segments(gate: Gate) -> Plan:
@@ -226,8 +298,20 @@ def format_strategy(one: Plan) -> str:
 
 
 def list_notes(one: Plan) -> list[str]:
-    """Return the hypotheses of each gate, and the probability of a false rollback."""
-    return [*_format_gate_notes(one), _format_error_rates(one), *_format_view_notes(one)]
+    """Return each gate's hypotheses and forecast, the risk of a false rollback, and warnings."""
+    return [
+        *_format_gate_notes(one),
+        *_format_builtin_notes(one),
+        _format_error_rates(one),
+        *_format_view_notes(one),
+        *list_warnings(one),
+    ]
+
+
+def list_warnings(one: Plan) -> list[str]:
+    """Return the verdicts that are out of reach, each with what to change."""
+    forecasts = (gate["forecast"] for gate in one["gates"] if gate["forecast"])
+    return [warning for forecast in forecasts for warning in forecast["warnings"]]
 
 
 def _format_view_notes(one: Plan) -> Iterator[str]:
@@ -240,27 +324,51 @@ def _format_view_notes(one: Plan) -> Iterator[str]:
 
 def _format_gate_notes(one: Plan) -> Iterator[str]:
     for gate in one["gates"]:
-        harm, safe = gate["harmIf"], gate["safeIf"]
-        yield f"{gate['name']}: Harm if the candidate {harm}; Safe if it {safe}."
+        yield f"{gate['name']}: {_format_harm(gate)}; Safe if it {gate['safeIf']}."
+        if gate["tradeOffIf"]:
+            yield f"  It pauses as a trade-off if the candidate {gate['tradeOffIf']}."
         if gate.get("bySegment"):
             columns = ", ".join(gate["by"] or ["the package's `slices` and `protected` columns"])
             yield f"  By {columns}: {gate['bySegment']}."
-        if needed := gate["labelsNeeded"]:
-            counts = ", and ".join(map(_format_estimate, needed))
-            least = f"{gate['minSamples']:,}"
-            yield f"  An equally good model needs {counts}. A better one needs at least {least}."
-            if gate.get("by"):
-                yield f"  This includes the segments, assuming {SEGMENTS} equal ones per column."
+        yield from _format_needs(gate)
     limits = (f"{g['name']} {g['maxBurst']}" for g in one["gates"] if g["maxBurst"])
     if bursts := ", ".join(limits):
         yield f"Largest burst of failures that each gate allows for (maxBurst): {bursts}."
-    if one["builtinGates"]:
-        yield f"Built-in guardrails: {', '.join(one['builtinGates'])}."
 
 
-def _format_estimate(estimate: Plan) -> str:
-    count = f"about {estimate['labels']:,}" if estimate["labels"] else "over ten million"
-    return f"{count} labels if {estimate['assumption']}"
+def _format_harm(gate: Plan) -> str:
+    result = "Pause" if gate["onHarm"] == OnHarm.PAUSE else "Harm"
+    return f"{result} if the candidate {gate['harmIf']}"
+
+
+def _format_needs(gate: Plan) -> Iterator[str]:
+    if requests := gate["requestsNeeded"]:
+        yield (
+            f"  To rule out bursts, the candidate needs about {requests:,} requests in total, and"
+            " more if some are bad (confirmBursts)."
+        )
+    if needed := gate["labelsNeeded"]:
+        counts = ", and ".join(map(format_estimate, needed))
+        unit = " positives" if MEASURES[gate["metric"]].only_positives else ""
+        least = f"{gate['minSamples']:,}{unit}"
+        yield f"  An equally good model needs {counts}. A better one needs at least {least}."
+        if gate.get("by"):
+            yield f"  This includes the segments, assuming {SEGMENTS} equal ones per column."
+        yield f"  {format_assumptions(gate['forecast'])}"
+
+
+def _format_builtin_notes(one: Plan) -> Iterator[str]:
+    if one["objective"]:
+        yield f"The model's objective: {one['objective']}."
+    if not one["builtinGates"]:
+        return
+    yield f"Built-in guardrails: {', '.join(one['builtinGates'])}."
+    if problem := one["packageProblem"]:
+        yield f"  The model's objective can change these, but its package was not read: {problem}."
+    else:
+        yield from (
+            f"  {gate['name']}: {_format_harm(gate)}." for gate in one["builtinGateDetails"]
+        )
 
 
 def _format_error_rates(one: Plan) -> str:
