@@ -136,15 +136,15 @@ def run_round(sources: tuple[Path, Path], name: str, commits: int) -> list[dict[
     start = partial(subprocess.Popen, command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     with ExitStack() as stack:
         workers = [
-            stack.enter_context(start(bufsize=0, env={**os.environ, "PYTHONPATH": str(source)}))
+            stack.enter_context(start(text=True, env={**os.environ, "PYTHONPATH": str(source)}))
             for source in sources
         ]
         for worker in workers * commits:
             assert worker.stdin
             assert worker.stdout
-            worker.stdin.write(b"\n")
+            print(file=worker.stdin, flush=True)
             worker.stdout.readline()
-        results = [json.loads(worker.communicate()[0]) for worker in workers]
+        results = [json.load(worker.stdout) for worker in workers if worker.stdout]
     return [seconds | {"total": sum(seconds.values())} for seconds in results]
 
 
