@@ -26,6 +26,7 @@ from support.console.rollouts import (
     reconcile_in_background,
     start,
 )
+from support.local.paired import build_pairs, start_shadow
 from support.local.segmented import SegmentedLaptop
 from support.local.simulated import NAME, SimulatedLaptop
 from support.operator.segments import paired_window, pairs
@@ -104,3 +105,19 @@ def test_the_reports_show_the_outcome_and_the_harmed_segment(browser, tmp_path):
         check_page(page, "rollout-report")
         page.goto((tmp_path / "demo.html").as_uri())
         check_page(page, "demo-report")
+
+
+def test_a_trade_off_is_shown_and_accepted(browser, tmp_path):
+    laptop = start_shadow(tmp_path, build_pairs(threshold=0.3))
+    with (
+        reconcile_in_background(laptop),
+        serve_console(Target(home=tmp_path), 0) as address,
+        open_page(browser, address) as page,
+    ):
+        visit(page, ADDRESS)
+        check_page(page, "rollout-trade-off")
+        page.locator("#action-accept").click()
+        page.get_by_label("Reason").fill("More alerts are fine")
+        page.get_by_role("button", name="Accept").click()
+        expect(page.locator("#gate-quality")).to_be_visible()
+    assert laptop.status.accepted == ("quality/FlagsMoved",)

@@ -8,8 +8,11 @@ from rich.table import Table
 from rich.text import Text
 from sluice.services.rollout_view import (
     ROLES,
+    SHARE_METRICS,
     RolloutView,
+    describe_concern,
     describe_model,
+    describe_overturned,
     get_desired_weight,
     list_notes,
     name_models,
@@ -58,6 +61,8 @@ def format_headline(view: RolloutView) -> Text:
     if step:
         text.append(f"  step {step['index'] + 1}/{step['total']} ({step['title']})", style="cyan")
     text.append(f"\n{name_models(view, view['message'])}", style="default")
+    if overturned := describe_overturned(view):
+        text.append(f"\n{overturned}", style="red")
     return text
 
 
@@ -93,6 +98,8 @@ def _render_gates(view: RolloutView) -> RenderableType:
         table.add_column(column, style="bold" if column == "gate" else "")
     for gate in view["gates"]:
         verdict = Text(gate["verdict"], _VERDICT_STYLES[gate["verdict"]])
+        if concern := describe_concern(gate, view.get("accepted", ())):
+            verdict.append(f"\n{concern}", style="yellow")
         table.add_row(gate["name"], gate["role"], verdict, Text(gate["explanation"]))
     return table
 
@@ -130,7 +137,7 @@ def _segments_table(view: RolloutView) -> Table:
     for gate in view["gates"]:
         segments, digits = (
             gate.get("segments", ()),
-            ".1%" if gate["metric"] == "Accuracy" else ".4g",
+            ".1%" if gate["metric"] in SHARE_METRICS else ".4g",
         )
         for one in segments[:MAX_SEGMENT_ROWS]:
             verdict = "unproven" if one["verdict"] == "Inconclusive" else one["verdict"]

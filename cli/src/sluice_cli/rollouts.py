@@ -8,7 +8,7 @@ from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
 from sluice.services.rollout_actions import ActionResult
-from sluice.services.rollout_view import RolloutView, name_models
+from sluice.services.rollout_view import RolloutView, describe_overturned, name_models
 from sluice.services.rollouts import (
     Snapshot,
     is_over,
@@ -29,16 +29,17 @@ CARRIED_OUT, IGNORED = 0, 2
 """The exit codes for an action with `--exit-code`. A pending action gives `UNDECIDED`."""
 
 
-def report_result(result: ActionResult) -> int:
+def report_result(result: ActionResult, output: Output = Output.TEXT) -> int:
     """Print the result of an action, and return the code for `--exit-code`."""
-    if result.state == "ignored":
+    if output is Output.JSON:
+        print_json({"state": result.state, "summary": result.summary, "warning": result.warning})
+    elif result.state == "ignored":
         print_warning(f"ignored: {result.warning}")
-        return IGNORED
-    is_done = result.state == "done"
-    print_line(escape(f"{'done:' if is_done else 'requested'} {result.summary}"))
-    if result.warning:
-        print_warning(result.warning)
-    return CARRIED_OUT if is_done else UNDECIDED
+    else:
+        print_line(escape(f"{'done:' if result.state == 'done' else 'requested'} {result.summary}"))
+        if result.warning:
+            print_warning(result.warning)
+    return {"done": CARRIED_OUT, "ignored": IGNORED, "pending": UNDECIDED}[result.state]
 
 
 def show_all(target: Target, output: Output) -> None:
@@ -71,6 +72,8 @@ def _list_problems(view: RolloutView) -> Iterator[tuple[str, str]]:
     if waiting := view.get("governance", {}).get("waiting"):
         command = view["governance"]["command"]
         yield f"{waiting} is waiting for clearance; see `{command}`", "yellow"
+    if overturned := describe_overturned(view):
+        yield overturned, "red"
     if view["outage"]:
         yield f"outage: {view['outage']}", "red"
     if view.get("stream", {}).get("lagging"):

@@ -128,6 +128,10 @@ class Rollout:
         """Approve the waiting step or, with `full`, skip all remaining steps and their gates."""
         return self._act("PromoteFull" if full else "Promote", reason)
 
+    def accept(self, reason: str = "") -> RolloutStatus:
+        """Accept a trade-off, or keep a model whose promotion late labels contradict."""
+        return self._act("Accept", reason)
+
     def skip(self, reason: str = "") -> RolloutStatus:
         """Skip the current step, including its analysis."""
         return self._act("SkipStep", reason)

@@ -21,12 +21,15 @@ class GateStatus:
         verdict: `Safe`, `Harm` or `Inconclusive`.
         samples: The number of observations so far.
         explanation: The evidence in words.
+        concern: A finding that stops the rollout until it is resolved or accepted, such as
+            `FlagsMoved`, or None.
     """
 
     name: str
     verdict: str
     samples: int
     explanation: str = field(repr=False)
+    concern: str | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +46,7 @@ class RolloutStatus:
         weight: The percentage of the traffic that is assigned to the candidate.
         gates: The evidence of each gate.
         details: The complete status, with the keys of `sluice rollout get -o json`.
+        overturned: How labels that arrived after the last promotion contradict it, or None.
     """
 
     name: str
@@ -53,11 +57,14 @@ class RolloutStatus:
     weight: int
     gates: tuple[GateStatus, ...] = field(repr=False)
     details: Mapping[str, Any] = field(repr=False, compare=False)
+    overturned: str | None = field(default=None, repr=False)
 
     def _repr_html_(self) -> str:
         fields = {"phase": self.phase, "message": self.message, "stable": self.stable or "none"}
         if self.candidate:
             fields["candidate"] = f"{self.candidate} ({self.weight}% of the traffic)"
+        if self.overturned:
+            fields["overturned"] = self.overturned
         rows = [(one.name, one.verdict, one.explanation) for one in self.gates if one.samples]
         gates = [format_table(("gate", "verdict", "evidence"), rows)] if rows else []
         return format_card(f"Deployment {self.name}", fields, *gates)
@@ -67,7 +74,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     """Convert the view of a deployment."""
     from sluice_core.text import hide_passwords
 
-    from sluice.services.rollout_view import name_models
+    from sluice.services.rollout_view import describe_overturned, name_models
 
     uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
     return RolloutStatus(
@@ -83,10 +90,12 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
                 verdict=one["verdict"],
                 samples=one.get("samples", 0),
                 explanation=reword(one["explanation"]),
+                concern=one.get("concern"),
             )
             for one in view.get("gates", ())
         ),
         details=view,
+        overturned=reword(describe_overturned(dict(view))) or None,
     )
 
 

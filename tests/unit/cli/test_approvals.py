@@ -334,3 +334,11 @@ def test_apply_guards_local_policies_and_approvals(site):
     assert_code(site.apply(approval(decision="Reject")).stderr, "ImmutableObject")
     endless = approval("long", decision="Override", role=None, expires="2999-01-01T00:00:00Z")
     assert_code(site.apply(endless).stderr, "OverrideTooLong")
+
+
+@pytest.mark.slow
+def test_a_request_lists_the_guardrails_of_the_attested_objective(site, models):
+    site.deploy(models[0], strategy={"type": "BlueGreen"})
+    request = site.client.approval_request(NAME)
+    assert "measured by" in request.model.facts["objective"]
+    assert "ranking" in request.rollout_policy["built-in guardrails"]

@@ -157,8 +157,9 @@ def test_the_estimated_labels_prove_about_half_of_equal_models_safe():
 
 
 def test_both_hypotheses_of_every_kind_of_gate_are_stated():
+    costs = {"Cost": {"falsePositive": "1", "falseNegative": "9"}}
     gates = [
-        Gate(name="g", metric=metric, comparison=comparison, **given)
+        Gate(name="g", metric=metric, comparison=comparison, costs=costs.get(metric), **given)
         for metric, comparisons in COMPARISONS.items()
         for comparison in comparisons
         for given in [

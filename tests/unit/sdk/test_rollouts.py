@@ -471,3 +471,13 @@ def test_a_version_that_is_not_the_registered_one_is_rejected(client, versions):
     fail(sluice.SluiceError, "DigestMismatch", client.deploy, stale)
     fail(sluice.NotFoundError, "ModelVersionNotFound", client.deploy, f"models:/{NAME}/3")
     assert client.deployments() == []
+
+
+@pytest.mark.integration
+def test_label_options_apply_only_to_a_new_deployment(client, laptop, versions):
+    laptop.home.write_retention(30)
+    with pytest.warns(sluice.SluiceWarning, match="ledger retention 90"):
+        client.deploy(versions[0], label_maturity="60d")
+    with pytest.warns(sluice.SluiceWarning, match="keeps its policy"):
+        client.deploy(versions[1], label_maturity="1d")
+    assert laptop.home.wanted(NAME).spec.gates[0].labels.maturity.days == 60

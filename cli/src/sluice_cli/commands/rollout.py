@@ -192,6 +192,24 @@ def promote(
     raise typer.Exit(code if exit_code else 0)
 
 
+@app.command()
+@with_target
+def accept(
+    target: Target,
+    name: NameArgument,
+    reason: ReasonOption = "",
+    exit_code: ActionExitCodeOption = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Accept a candidate's trade-off, or keep a model whose promotion late labels contradict."""
+    from sluice.services.rollout_actions import request_action
+
+    from sluice_cli.rollouts import report_result
+
+    code = report_result(request_action(target, name, "Accept", reason), output)
+    raise typer.Exit(code if exit_code else 0)
+
+
 _add_command("skip", "SkipStep", "Skip the current step, including its analysis.")
 _add_command("abort", "Abort", "Roll back the candidate now.")
 _add_command("retry", "Retry", "Retry the revision that was most recently rolled back.")

@@ -13,6 +13,7 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.signing.stage import StageGate, StageOutcome
 from sluice_core.types import ActionVerb, Verdict
 
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.gates import find_objectives, get_verdict
 from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Status
 
@@ -32,6 +33,8 @@ class Standing:
     """When the model last became stable."""
     until: datetime | None = None
     """When it stopped serving. None while it serves."""
+    is_overturned: bool = False
+    """Whether the status reports that late labels contradict the promotion."""
 
     def measure_soak(self, now: datetime) -> timedelta:
         """Return how long the model has been stable without interruption."""
@@ -84,10 +87,12 @@ def judge_attempt(standing: Standing, record: RunStatus) -> Mapping[str, object]
     advances = _list_advances(record.decisions)
     skipped = _find_skipped(advances, promotion)
     unproven = [one.name for one in promotion.gates if one.required and one.verdict != Verdict.SAFE]
+    is_overturned = standing.is_overturned or _was_overturned(record.decisions)
     findings = (
         (StageOutcome.ROLLED_BACK, standing.rollback),
         (StageOutcome.FIRST_MODEL, not promotion.replaced and "no model was there to compare with"),
         (StageOutcome.SKIPPED, skipped and f"a user skipped step {', '.join(map(str, skipped))}"),
+        (StageOutcome.UNPROVEN, is_overturned and "later labels contradict its promotion"),
         (StageOutcome.UNPROVEN, unproven and f"not proven safe: {', '.join(unproven)}"),
         (StageOutcome.UNPROVEN, _explain_gap(advances, promotion)),
     )
@@ -101,6 +106,12 @@ def judge_attempt(standing: Standing, record: RunStatus) -> Mapping[str, object]
         "skipped_steps": skipped,
         "unproven_gates": unproven,
     }
+
+
+def _was_overturned(decisions: Sequence[DecisionEntry]) -> bool:
+    """Read the record, because an acceptance or the next attempt clears the status."""
+    changes = {OVERTURNED, "VerdictRestored", "RolloutStarted"}
+    return next((one.reason for one in decisions[::-1] if one.reason in changes), "") == OVERTURNED
 
 
 def _waits_for_user(step: Step) -> bool:
@@ -129,7 +140,12 @@ def _find_standing(
         for one in later
         if one.peak_weight == ALL_TRAFFIC and (until is None or one.ended_at < until)
     )
-    return Standing(attempt=attempt, since=max(interruptions, default=ended), until=until)
+    return Standing(
+        attempt=attempt,
+        since=max(interruptions, default=ended),
+        until=until,
+        is_overturned=not later and bool(status.follow_up and status.follow_up.overturned),
+    )
 
 
 def _list_advances(decisions: Sequence[DecisionEntry]) -> list[DecisionEntry]:

@@ -13,8 +13,9 @@ from sluice_core.types import Event, Revision
 
 from sluice_operator.message import get_code
 from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.rules.clearance import WAITING
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 
 class EventType(StrEnum):
@@ -34,6 +35,7 @@ _TYPES: Mapping[str, EventType] = {
     "Initializing": EventType.STARTED,
     "RolloutStarted": EventType.STARTED,
     "Paused": EventType.WAITING,
+    OVERTURNED: EventType.WAITING,
     "Adopted": EventType.PROMOTED,
     "Promoted": EventType.PROMOTED,
     "Failed": EventType.FAILED,
@@ -60,11 +62,14 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
         revision = after.candidate or before.candidate
         if event.reason == WAITING and after.waiting:
             revision = after.waiting.revision
+        baseline = after.stable
+        if event.reason == OVERTURNED:
+            revision, baseline = before.stable, _find_replaced(before)
         if described is None or revision is None:
             continue
         kind, reason, message = described
         is_undo = before.going_back if kind is EventType.PROMOTED else after.going_back
-        baseline = before.stable if kind is EventType.PROMOTED else after.stable
+        baseline = before.stable if kind is EventType.PROMOTED else baseline
         yield NotificationStatus(
             id=create_id(),
             type=kind,
@@ -85,7 +90,14 @@ def create_id() -> str:
     return f"msg_{uuid4().hex}"
 
 
+def _find_replaced(status: Status) -> Revision | None:
+    name = status.follow_up.baseline if status.follow_up else ""
+    return next((one.revision for one in status.history if one.revision.name == name), None)
+
+
 def _find_peak_weight(event: Event, after: Status) -> int:
+    if event.reason == OVERTURNED:
+        return ALL_TRAFFIC
     has_not_started = event.reason == WAITING and after.candidate is None
     return 0 if has_not_started else after.peak_weight
 

@@ -22,7 +22,7 @@ from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.resources import MODEL_ATTESTATION, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_package.digest import MANIFEST
-from sluice_package.layout import LINEAGE, METRICS
+from sluice_package.layout import LINEAGE, METRICS, OBJECTIVE
 from sluice_package.package import ModelPackage
 
 from sluice.services.governance_objects import create_record
@@ -75,7 +75,7 @@ def attest_package(package: ModelPackage, signatures: Iterable[str]) -> list[Att
     """Return the attestations of an opened package."""
     texts = {
         path: package.read(path).decode()
-        for path in (METRICS, LINEAGE)
+        for path in (METRICS, LINEAGE, OBJECTIVE)
         if path in package.manifest.files
     }
     content = json.dumps({MANIFEST: package.manifest.model_dump_json(), **texts})

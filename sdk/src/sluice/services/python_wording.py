@@ -36,6 +36,7 @@ _CALLS: Final = {
         f"rollout {verb}": f"client.rollout({{}}).{verb}()"
         for verb in ("explain", "pause", "resume", "promote", "skip", "abort", "retry", "undo")
     },
+    "rollout accept": "client.rollout({}).accept()",
     "rollout undo --force": "client.rollout({}).undo(force=True)",
     "rollout get": "client.rollout({}).status()",
     "rollout watch": "client.rollout({}).wait()",

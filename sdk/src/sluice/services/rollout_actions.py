@@ -30,13 +30,14 @@ ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for an action's result, which covers several controller passes."""
 _CANDIDATE_VERBS = {
     ActionVerb.ABORT: "abort",
+    ActionVerb.ACCEPT: "accept",
     ActionVerb.PAUSE: "pause",
     ActionVerb.RESUME: "resume",
     ActionVerb.PROMOTE: "promote",
     ActionVerb.PROMOTE_FULL: "promote",
     ActionVerb.SKIP_STEP: "skip",
 }
-"""The actions that require a rollout in progress, with their commands."""
+"""The actions that apply to a rollout in progress, with their commands."""
 _PROMOTE_ADVICE = (
     ". `promote` only approves a step that is waiting for approval; use `skip` to end any other"
     " step, or `promote --full` to skip all remaining steps"

@@ -1,18 +1,28 @@
 """Builds a rollout's view: desired and observed traffic, and each gate's evidence."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from sluice_core.api.metric import Metric
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import format_model
 from sluice_core.phase import TRIAL_PHASES
 from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.model_names import add_model_names
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.registry.uri import parse_version
 
 RolloutView = dict[str, Any]
 """What `sluice rollout get -o json` prints."""
+SHARE_METRICS = frozenset({Metric.ACCURACY, Metric.DETECTION})
+"""The metrics whose segments show a percentage."""
+_CONCERNS: Mapping[str, str] = {
+    Concern.CUMULATIVE_LOSS: "Cumulative loss",
+    Concern.WITHDRAWN: "No longer Safe",
+    Concern.SUSPECTED: "Needs more labels",
+}
+"""The label of each concern that is not a trade-off."""
 _NO_STABLE = "NoStableRevision"
 _NOTES = {
     "QualityJudged": "quality",
@@ -59,6 +69,7 @@ def build_view(body: Object) -> RolloutView:
         "modelNames": _collect_model_names(status, roles),
         **({"stream": stream} if (stream := _describe_stream(status)) else {}),
         **({"governance": _describe_governance(status)} if "governance" in status else {}),
+        **{name: status[name] for name in ("accepted", "followUp") if status.get(name)},
     }
 
 
@@ -144,7 +155,11 @@ def _gate_to_dict(gate: Mapping[str, Any]) -> dict[str, Any]:
         "eSafe": gate.get("eSafe"),
         "effect": {name: gate.get(field) for name, field in effect.items()},
         "error": gate.get("error", ""),
-        **{name: gate[name] for name in ("segments", "unjudgedColumns") if name in gate},
+        **{
+            name: gate[name]
+            for name in ("segments", "unjudgedColumns", "concern", "warningCode")
+            if name in gate
+        },
     }
 
 
@@ -183,6 +198,22 @@ def name_models(view: RolloutView, text: str) -> str:
     return add_model_names(text, view["modelNames"])
 
 
+def describe_concern(gate: Mapping[str, Any], accepted: Collection[str]) -> str:
+    """Return a short label for the concern of a gate, or "" if it has none."""
+    if not (concern := gate.get("concern")):
+        return ""
+    label = _CONCERNS.get(concern, "Trade-off")
+    return f"{label} (accepted)" if f"{gate['name']}/{concern}" in accepted else label
+
+
+def describe_overturned(view: RolloutView) -> str:
+    """Return how late labels contradict the last promotion, with both remedies, or ""."""
+    if not (finding := view.get("followUp", {}).get("overturned")):
+        return ""
+    keep = f"To keep the model, run `sluice rollout accept {view['name']}`"
+    return f"{name_models(view, finding)}. {keep}"
+
+
 def describe_model(view: RolloutView, revision: str) -> str:
     """Return the registry URI of a running revision, or else the name of its model."""
     uri = view["models"][revision]
@@ -201,6 +232,6 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
         for one in view["conditions"]
         if one["type"] in _NOTES
         and one["message"] not in view["message"]
-        and one["reason"] not in {"Compatible", "NothingPending", "Sending"}
+        and one["reason"] not in {"Compatible", "NothingPending", "Sending", "VerdictOverturned"}
         and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
     ]

@@ -18,7 +18,7 @@ from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
 from sluice.services.local import find_endpoint, is_running
 from sluice.services.notices import inform, warn
 from sluice.services.rollout_actions import ANSWER_SECONDS
-from sluice.services.rollout_view import RolloutView, build_view, name_models
+from sluice.services.rollout_view import RolloutView, build_view, describe_overturned, name_models
 from sluice.services.rollouts import (
     CLUSTER_REFRESH_SECONDS,
     PENDING_MESSAGE,
@@ -43,6 +43,14 @@ _WAITS_FOR_PEOPLE: Final = {
     "WaitingForClearance": "To see the evidence and how to approve, run {approvals}",
 }
 """Advice by status code."""
+_PAUSES: Final = {
+    "Incompatible": (
+        "Call `client.deploy(model, policy={'compatibility': {'accept': [...]}})`, or `abort()`"
+    ),
+    "TradeOff": "",
+    "Overturned": "",
+}
+"""Advice for the pauses that `resume` does not end, unless their message already has it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,6 +156,8 @@ def wait_for_model(
         view = build_view(body) if _is_current(target, body) else None
         if view and _has_arrived(body, view, model, bake=bake):
             inform(f"{name}: {_format_model(model)} serves all requests")
+            if overturned := describe_overturned(view):
+                warn(f"{name}: {overturned}")
             return
         state = reporter.report(body, view)
     raise WaitTimeoutError(
@@ -348,9 +358,8 @@ class _Reporter:
         if code in _WAITS_FOR_PEOPLE:
             approvals = format_hint(self._target, "approvals", self._name)
             return _WAITS_FOR_PEOPLE[code].format(approvals=approvals), True
-        if (body["status"].get("pause") or {}).get("reason") == "Incompatible":
-            policy = "policy={'compatibility': {'accept': [...]}}"
-            return f"Call `client.deploy(model, {policy})`, or `abort()`", True
+        if (reason := (body["status"].get("pause") or {}).get("reason")) in _PAUSES:
+            return _PAUSES[reason], True
         if view["phase"] == "Paused" or code in _NEED_PEOPLE:
             return "" if code in _NEED_PEOPLE else "Call `resume()`, `skip()` or `abort()`", True
         if code != "WaitingForGates":

@@ -11,6 +11,7 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_RUN
 from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.revision import run_name
+from support.local import paired
 from support.local.simulated import FAILING, NAME, wanted
 from support.messages import assert_message
 from support.rollout.clearance import TESTER, approval_body, digest_of
@@ -169,3 +170,14 @@ def test_only_a_namespace_that_a_policy_names_as_a_stage_gets_statements(tmp_pat
 def test_nothing_is_signed_while_two_policies_match(stage):
     claim = stage.govern("second", stage="production").run(1).read_claim(1)
     assert stage.run(10).read_claim(1) == claim
+
+
+@pytest.mark.slow
+def test_an_overturned_promotion_no_longer_passes(tmp_path):
+    stage = paired.use_pairs(Stage.at(tmp_path), paired.build_pairs(is_corrected=True))
+    stage.govern(stage="staging").install_key()
+    stage.deploy("v1").finish().deploy("v2", **canary(*paired.STEPS), gates=[paired.DETECTION])
+    assert stage.finish().read_claim(2).result == "Passed"
+    stage.pass_time(2 * paired.LATE)
+    assert stage.run(5).read_claim(2).result == "Unproven"
+    assert stage.deploy("v3").run(5).read_claim(2).result == "Unproven"

@@ -1,6 +1,7 @@
 """Turns the attestations of a package into the evidence that an approver reads."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
@@ -11,7 +12,8 @@ from sluice_core.governance.evidence import METRICS, read_package_files, verify_
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
 from sluice_core.text import hide_passwords
-from sluice_package.layout import LINEAGE
+from sluice_package.layout import LINEAGE, OBJECTIVE
+from sluice_package.objective import Objective
 
 from sluice.services.approvals.results import HOLDOUT, ModelEvidence
 from sluice.services.durations import format_seconds
@@ -26,6 +28,8 @@ def build_evidence(
     """Verify and describe the attestations of a model. Signatures need the policy's `keys`."""
     own = [one for one in attestations if one.digest == model.digest]
     found = _read_package(ModelEvidence(uri=hide_passwords(model.uri), digest=model.digest), own)
+    if objective := find_objective(model, own):
+        found = replace(found, facts={"objective": objective.describe(), **found.facts})
     if keys is None:
         return found
     signed = [one for one in own if one.type is not AttestationType.PACKAGE]
@@ -37,6 +41,16 @@ def build_evidence(
     }
     problems = (*found.problems, *proven.problems)
     return replace(found, facts={**found.facts, **facts}, problems=problems)
+
+
+def find_objective(model: Model, attestations: Sequence[AttestationSpec]) -> Objective | None:
+    """Return the attested objective of a model. Older packages store none."""
+    for one in attestations:
+        if (one.digest, one.type) == (model.digest, AttestationType.PACKAGE):
+            with suppress(SigningError, KeyError, ValueError):
+                files = read_package_files(one.content, model.digest)
+                return Objective.model_validate(files[OBJECTIVE])
+    return None
 
 
 def _read_package(empty: ModelEvidence, attestations: Sequence[AttestationSpec]) -> ModelEvidence:

@@ -12,6 +12,7 @@ from typing import Final
 
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.attestation import AttestationSpec, AttestationType
+from sluice_core.api.compatibility import Compatibility
 from sluice_core.api.governance import TrustedKey
 from sluice_core.api.load import parse
 from sluice_core.api.scalars import format_duration
@@ -20,6 +21,7 @@ from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
 from sluice_core.governance.approvals import get_sequence
 from sluice_core.governance.policy_digest import UNBOUND_FIELDS
+from sluice_core.tally import ModelObjective
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import (
     MODEL_APPROVAL,
@@ -31,14 +33,15 @@ from sluice_kube.resources import (
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
+from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.objective import choose_objective
 
 from sluice.services.approvals.attach import fetch_attestations, submit
-from sluice.services.approvals.evidence import build_evidence
+from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
 from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.governance_objects import list_policies
 from sluice.services.home import open_home
-from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice.services.local import is_running
 from sluice.services.notices import warn
 from sluice.services.plan import format_step_end
@@ -46,6 +49,7 @@ from sluice.services.rollout_actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
 from sluice.services.rollout_wait import Model, find_desired
 from sluice.services.rollouts import is_up_to_date, open_rollouts
 from sluice.services.target import Target, format_hint
+from sluice.services.verdict_wording import describe_verdicts
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})
 """The conditions that the attestations of a package can meet."""
@@ -309,7 +313,7 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         is_stable=serving == model,
         stable=stable,
         policy_digest=subject.policy_digest,
-        rollout_policy=_describe_policy(place, body, subject.policy_digest),
+        rollout_policy=_describe_policy(place, body, subject, serving or model),
         conditions=subject.conditions,
         override=next((one for one in decisions if one.name == subject.override), None),
         decisions=_add_deleted(decisions, governance, model.digest),
@@ -352,18 +356,30 @@ def _add_deleted(
     return tuple(sorted((*deleted, *live), key=lambda one: one.at or now))
 
 
-def _describe_policy(place: Namespace, body: Object, policy_digest: str) -> dict[str, str]:
+def _describe_policy(
+    place: Namespace, body: Object, subject: Subject, stable: Model
+) -> dict[str, str]:
     """Describe the rollout policy, but only if it is the one that has the digest."""
     try:
         spec = place.resolve_spec(body)
     except (ForbiddenError, SpecError) as error:
         return {"not shown": str(error)}
-    if compute_policy_digest(spec) != policy_digest:
+    if compute_policy_digest(spec) != subject.policy_digest:
         return {"not shown": "the current spec and its templates have another policy digest"}
-    return dict(_list_settings(spec))
+    old, new = (_build_interface(place, one) for one in (stable, subject.model))
+    objective = choose_objective(old, new, spec.compatibility or Compatibility())
+    return dict(_list_settings(spec, objective if old.objective else None))
 
 
-def _list_settings(spec: Spec) -> Iterator[tuple[str, str]]:
+def _build_interface(place: Namespace, model: Model) -> ModelInterface:
+    """Return the part of a model's interface that its attested objective shows."""
+    objective = find_objective(model, place.attestations)
+    return ModelInterface.model_validate(
+        {"inputs": (), "objective": objective and objective.model_dump()}
+    )
+
+
+def _list_settings(spec: Spec, objective: ModelObjective | None) -> Iterator[tuple[str, str]]:
     strategy = spec.strategy
     ungated = ", without any enforced gate" if strategy.ungated else ""
     yield "strategy", f"{strategy.type}{ungated}, bake {format_duration(spec.rollback.bake)}"
@@ -372,11 +388,11 @@ def _list_settings(spec: Spec) -> Iterator[tuple[str, str]]:
         has_own_end = step.set_weight is None and step.mirror is None
         yield f"step {number}", f"{action}, ends {format_step_end(step)}" if has_own_end else action
     for gate in spec.gates:
-        verdicts = f"Harm if it {describe_harm(gate)}; Safe if it {describe_safety(gate)}"
-        yield f"gate {gate.name}", f"{gate.role}: {verdicts}"
-    builtin = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric)).gates[len(spec.gates) :]
-    if builtin:  # their names are the same for a regression
-        yield "built-in guardrails", ", ".join(gate.name for gate in builtin)
+        yield f"gate {gate.name}", f"{gate.role}: {describe_verdicts(gate)}"
+    whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric), objective=objective)
+    if names := ", ".join(gate.name for gate in whole.gates[len(spec.gates) :]):
+        more = "" if objective or strategy.ungated else "; stable's objective may add others"
+        yield "built-in guardrails", names + more
     for name, value in spec.to_dict().items():
         if name not in (*UNBOUND_FIELDS, *_DESCRIBED):
             yield name, json.dumps(value)

@@ -13,7 +13,9 @@ from sluice.services.audit_trail.history import DeploymentHistory, order
 from sluice.services.audit_trail.results import RecordedException
 from sluice.services.audit_trail.trail import AuditTrail
 
-_WAIVERS: Final = frozenset({ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, ActionVerb.PROMOTE})
+_WAIVERS: Final = frozenset(
+    {ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, ActionVerb.PROMOTE, ActionVerb.ACCEPT}
+)
 """`Promote` can also end a pause after an inconclusive analysis."""
 _COMMAND: Final = re.compile(r" from `[^`]*`|; [^;:`]*`[^`]*`[^;]*")
 """The advice in an unmet requirement, which no longer applies when the log is read."""

@@ -188,7 +188,7 @@ class RecordedException:
     """A departure from the usual release process.
 
     Attributes:
-        kind: `Override`, `SkipStep`, `PromoteFull`, `Promote`, `UnknownAction`,
+        kind: `Override`, `SkipStep`, `PromoteFull`, `Promote`, `Accept`, `UnknownAction`,
             `ImmediatePromotion`, `UnapprovedStable`, `ClassLowered` or `PolicyRemoved`.
     """
 

@@ -14,6 +14,7 @@ from math import sqrt
 from sluice_core.api.metric import Metric
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.types import Arm, CategoryCounts, Window
+from sluice_operator.judge.pairs.table import LOSSES
 from sluice_operator.rollout.decide import Decision, decide
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import Status
@@ -64,6 +65,8 @@ def _movable_counts(
     gate: Gate, window: Window, sums: CategoryCounts | None
 ) -> list[tuple[_Move, _Nouns]]:
     """Return the counts that can be changed, each with its names."""
+    if window.tally is not None:
+        return [(_move_tally, _LOST)] if gate.metric is Metric.ACCURACY else []
     if window.pairs is not None:
         shift = gate.metric is Metric.PREDICTION_SHIFT
         return [(_move_pairs, _DIFFERENT if shift else _LOST)]
@@ -113,6 +116,20 @@ def _move_pairs(window: Window, sign: int, count: int) -> Window | None:
     if min(worse, same) < 0:
         return None
     return replace(window, pairs=replace(pairs, worse=worse, same=same))
+
+
+def _move_tally(window: Window, sign: int, count: int) -> Window | None:
+    """Change the candidate's result on rows that stable predicted correctly."""
+    assert window.tally is not None
+    cohorts = {}
+    for cohort, sums in window.tally.cohorts.items():
+        labels, stable, errors, stable_squares, _, both = sums[LOSSES]
+        room = errors - both if sign < 0 else labels - stable - errors + both
+        moved = min(count, max(round(room), 0))
+        count, errors = count - moved, errors + sign * moved
+        losses = labels, stable, errors, stable_squares, errors, both
+        cohorts[cohort] = (*sums[: LOSSES.start], *losses, *sums[LOSSES.stop :])
+    return None if count else replace(window, tally=replace(window.tally, cohorts=cohorts))
 
 
 def _move_bad_answers(window: Window, sign: int, count: int) -> Window | None:

@@ -1,22 +1,25 @@
 """Explains the decisions of one attempt, as text and as JSON."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
-from sluice_core.text import escape_controls
+from sluice_core.tally import Tally
+from sluice_core.text import escape_controls, format_count
 from sluice_core.types import GateQuery, KpiSums, Pairs, Verdict, Window
 from sluice_operator.controller.status import segments_to_dict
 from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.pairs import table
 from sluice_operator.judge.segment_findings import format_figures, format_limit, list_findings
 from sluice_operator.judge.segments import get_overall_test, list_columns
 from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import get_code
+from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.decide import RULES
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.replay import ReplayedDecision
@@ -28,7 +31,8 @@ from sluice_operator.rollout.users import explain_gate
 from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
 from sluice.services.history.outcome import find_outcome
 from sluice.services.history.source import ReplayedAttempt
-from sluice.services.hypotheses import describe_harm, describe_safety
+from sluice.services.hypotheses import describe_harm
+from sluice.services.verdict_wording import describe_goal, describe_verdicts
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 
@@ -153,8 +157,11 @@ def list_questions(
     replayed: ReplayedDecision,
 ) -> Iterator[tuple[ReplayedDecision, Gate, GateQuery, Window]]:
     """Yield each gate that was evaluated in a pass, with its query and window."""
-    queries = build_queries(apply_defaults(replayed.spec), replayed.before)
-    questions = {question.gate: question for question in queries}
+    before = replace(
+        replayed.before, objective=replayed.before.get_objective(replayed.seen.comparison)
+    )
+    queries = build_queries(apply_defaults(replayed.spec), before)
+    questions = {one.gate: one for one in queries if one.gate in replayed.decision.status.gates}
     for window in replayed.seen.windows:
         gate = next((gate for gate in replayed.spec.gates if gate.name == window.gate), None)
         if gate is not None and window.gate in questions:
@@ -174,7 +181,7 @@ def _gate_to_dict(
         "name": gate.name,
         "asked": format_question(gate, question),
         "harmIf": describe_harm(gate),
-        "safeIf": describe_safety(gate),
+        "safeIf": describe_goal(gate, state),
         "source": record.sources.get(gate.name, ""),
         "window": format_counts(window),
         "found": explain_gate(state),
@@ -189,6 +196,7 @@ def _gate_to_dict(
         "eSafe": evidence.e_safe,
         "eSafeNeeded": 1 / gate.alpha_safe,
         "verdict": evidence.verdict.value,
+        **({"concern": concern.value} if (concern := get_concern(gate, state)) else {}),
         **segments_to_dict(state),
         **({"bySegment": lines} if (lines := format_segments(state)) else {}),
         "error": state.error,
@@ -198,8 +206,7 @@ def _gate_to_dict(
 
 def format_question(gate: Gate, question: GateQuery) -> str:
     """Return both hypotheses of a gate."""
-    harm, safety = describe_harm(gate), describe_safety(gate)
-    return f"{gate.metric} of {question.candidate}: Harm if it {harm}; Safe if it {safety}"
+    return f"{gate.metric} of {question.candidate}: {describe_verdicts(gate)}"
 
 
 def format_outcome(record: ReplayedAttempt) -> str:
@@ -268,6 +275,8 @@ def format_counts(window: Window) -> str:
     """Format the counts in a window."""
     if window.error:
         return f"no counts: {window.error}"
+    if window.tally is not None:
+        return _format_tally(window.tally)
     if (pairs := window.pairs) is not None:
         return _format_pairs(pairs)
     arms = (("candidate", window.candidate), ("stable", window.stable))
@@ -276,6 +285,15 @@ def format_counts(window: Window) -> str:
     unit = " users" if window.by_user else ""
     known = [f"{who} {arm.bad:,} of {arm.total:,}{unit}" for who, arm in arms if arm is not None]
     return ", ".join(known) or "metric-specific counts"
+
+
+def _format_tally(tally: Tally) -> str:
+    columns = {"pair": table.PAIRS, "label": table.RECEIVED, "correction": table.CORRECTED}
+    counts = ", ".join(
+        format_count(round(sum(sums[column] for sums in tally.cohorts.values())), noun)
+        for noun, column in columns.items()
+    )
+    return f"{counts} since the start of the attempt" if tally.is_recount else counts
 
 
 def _format_errors(stable: KpiSums, candidate: KpiSums) -> str:

@@ -1,6 +1,7 @@
 """Summarizes an attempt's outcome in the sentence that opens every explanation."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from sluice_core.api.defaults import apply_defaults
@@ -8,22 +9,25 @@ from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
 from sluice_core.phase import Outcome
 from sluice_core.text import format_count, hide_passwords
 from sluice_core.types import Verdict
-from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     format_figures,
     is_harmed_overall,
     list_findings,
 )
-from sluice_operator.judge.segments import get_overall_test
+from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import get_code
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_verdict
 from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
 
-from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_harm
+from sluice.services.hypotheses import describe_harm, describe_segment_harm
+from sluice.services.verdict_wording import describe_goal
 
+_UNDO_ADVICE = re.compile(r"\. To return to [^`]*`[^`]*`")
+"""It may no longer apply when a record is read."""
 ENDINGS: dict[str, str] = {
     Outcome.ROLLED_BACK: "was rolled back",
     Outcome.UNDONE: "was rolled back after its promotion",
@@ -68,6 +72,9 @@ def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOut
     elif stable:
         gate, reason = _describe_promotion(spec, status, replay)
         sentence = f"{candidate} was promoted and replaced {stable}: {reason}"
+        events = (event for one in replay for event in one.decision.events)
+        if finding := find_overturned((event.reason, event.message) for event in events):
+            sentence += f". {finding}"
     else:
         sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"
     return AttemptOutcome(
@@ -107,9 +114,20 @@ def describe_proven_harm(gate: Gate, state: GateState) -> str:
 
 def describe_proven_safety(gate: Gate, state: GateState) -> str:
     """Return the proven limit with the measurement, which can be far better than the limit."""
-    test, evidence = state.test, state.evidence
-    summary = choose_test(test).summary(get_overall_test(test, evidence), evidence)
-    return f"{describe_safety(gate)}. Measured {summary}"
+    return f"{describe_goal(gate, state)}. Measured {summarize(state.test, state.evidence)}"
+
+
+def find_overturned(events: Iterable[tuple[str, str]]) -> str:
+    """Return how late labels contradict a promotion, given its events' reasons and messages."""
+    finding = ""
+    for reason, message in events:
+        if reason == OVERTURNED:
+            finding = _UNDO_ADVICE.sub("", message)
+        elif reason == "VerdictRestored":
+            finding = ""
+        elif reason == "Accepted" and finding:
+            finding += ". A user accepted this"
+    return finding
 
 
 def _describe_promotion(
@@ -135,6 +153,8 @@ def _describe_promotion(
             parts.append(gaps)
     if any(event.reason == "SteppedByHand" for one in replay for event in one.decision.events):
         parts.append("a user approved or skipped steps")
+    if status.accepted:
+        parts.append(f"a user accepted {', '.join(status.accepted)}")
     quality = assess_quality(spec, status)
     if quality.code not in JUDGED_CODES:
         parts.append(quality)

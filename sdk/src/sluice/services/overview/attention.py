@@ -68,6 +68,8 @@ _PAUSES: Final = {
     PauseReason.TRAFFIC_DRIFT: "is paused, because the router does not split traffic as desired",
     PauseReason.STABLE_AWAY: "is paused, because the stable model is unavailable",
     PauseReason.INCOMPATIBLE: "is paused, because its inputs or outputs would break clients",
+    PauseReason.TRADE_OFF: "is paused, until you accept its trade-off or abort the rollout",
+    PauseReason.OVERTURNED: "is paused, because later labels contradict a Safe verdict",
 }
 _CAUSES: Final = {
     "UserAction": " by a user",
@@ -84,6 +86,13 @@ _HARMS: Final[dict[str, str]] = {
     Metric.LATENCY_EXCEEDANCE: "it was too slow",
     Metric.ACCURACY: "it was less accurate",
     Metric.MEAN_ABSOLUTE_ERROR: "its prediction errors were larger",
+    Metric.MEAN_SQUARED_ERROR: "its prediction errors were larger",
+    Metric.DETECTION: "its recall or precision was lower",
+    Metric.COST: "its errors cost more",
+    Metric.CLASS_RECALL: "it missed more rows of a class",
+    Metric.BRIER_SCORE: "its probabilities were less accurate",
+    Metric.LOG_LOSS: "its probabilities were less accurate",
+    Metric.RANKING: "its ROC AUC was lower",
     Metric.BUSINESS_KPI: "it harmed a business metric",
     Metric.REJECTION_RATE: "it rejected too many requests",
     Metric.PREDICTION_SHIFT: "its predictions differed too much",
@@ -151,6 +160,7 @@ class Inspection:
             yield from self._check_conditions()
         if self._status and is_up_to_date(self._body):
             yield from self._check_rollback()
+            yield from self._check_follow_up()
             yield from self._check_clearance()
             yield from self._check_waits()
 
@@ -214,6 +224,12 @@ class Inspection:
             cause = ", because " + _HARMS.get(metric, f"the gate `{gate}` proved harm")
         since = ending.get("endedAt") or status.get("since")
         yield self._find(Topic.ROLLBACK, f"{lead}{cause}.", ending["cause"], since)
+
+    def _check_follow_up(self) -> Iterator[Finding]:
+        if finding := (self._status.get("followUp") or {}).get("overturned"):
+            since = self._conditions.get("QualityJudged", {}).get("lastTransitionTime")
+            sentence = f"Late labels contradict the promotion of {self._stable}. Undo or accept it."
+            yield replace(self._find(Topic.DEGRADED, sentence, finding, since), key="overturned")
 
     def _get_waiting(self) -> Object:
         return (self._status.get("governance") or {}).get("waiting") or {}

@@ -2,16 +2,18 @@
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT
+from sluice_core.api.metric import METRICS, PAIRED_ONLY, RATIO_BY_CONSTANT
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_operator.rollout.gates import build_hypotheses
 from sluice_ui.charts import Band, Chart, Line, Rule
-from sluice_ui.formats import format_evidence, format_number, format_percent
+from sluice_ui.formats import capitalize, format_evidence, format_number, format_percent
 
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
+from sluice.services.rollout_view import SHARE_METRICS
 
 Points = Sequence[tuple[float, GatePoint]]
 MAX_DOTS: Final = 12
@@ -34,6 +36,8 @@ class Unit:
 def find_unit(gate: Gate) -> Unit:
     """Return the quantity that a gate estimates."""
     noun, margin, tolerance = METRICS[gate.metric].noun.capitalize(), gate.margin, gate.tolerance
+    if gate.metric in PAIRED_ONLY:
+        return _find_paired_unit(gate)
     if gate.metric is Metric.REJECTION_RATE:
         title = "Rejected requests, candidate minus stable"
         return Unit(
@@ -59,6 +63,30 @@ def find_unit(gate: Gate) -> Unit:
     )
 
 
+def _find_paired_unit(gate: Gate) -> Unit:
+    margin, tolerance = gate.margin, build_hypotheses(gate).tolerance
+    title = f"Change in {METRICS[gate.metric].noun} from stable"
+    change = Unit(title=title, format=_format_change, no_change=0, margins=(margin,))
+    match gate.metric:
+        case Metric.DETECTION | Metric.CLASS_RECALL:
+            scope = " of the class nearest to harm" if gate.metric is Metric.CLASS_RECALL else ""
+            return Unit(
+                title=f"Recall{scope}, relative to stable",
+                format=_format_ratio,
+                no_change=1,
+                margins=(1 - margin,),
+                tolerance=1 - tolerance if tolerance else None,
+            )
+        case Metric.RANKING:
+            return replace(
+                change, format="{:+.3f}".format, margins=(-margin,), tolerance=-tolerance
+            )
+        case Metric.PREDICTED_TOTAL:
+            return replace(change, margins=(margin, -margin))
+        case _:
+            return replace(change, tolerance=tolerance)
+
+
 def _find_ratio_unit(gate: Gate) -> Unit:
     titles = {
         Metric.SAMPLE_RATIO: "Odds of receiving a request, relative to the desired odds",
@@ -76,11 +104,15 @@ def _find_ratio_unit(gate: Gate) -> Unit:
     return Unit(
         title=titles.get(gate.metric)
         or f"{METRICS[gate.metric].noun.capitalize()}, relative to stable",
-        format=lambda value: f"{format_number(value)}\N{MULTIPLICATION SIGN}",
+        format=_format_ratio,
         no_change=1,
         margins=margins,
         tolerance=gate.tolerance if gate.tolerance != 1 else None,
     )
+
+
+def _format_ratio(value: float) -> str:
+    return f"{format_number(value)}\N{MULTIPLICATION SIGN}"
 
 
 def _format_change(fraction: float) -> str:
@@ -252,13 +284,13 @@ def draw_segment(gate: Gate, name: str, points: Points, marks: Sequence[Rule]) -
     ]
     is_accuracy = gate.metric is Metric.ACCURACY
     return Chart(
-        title="Accuracy" if is_accuracy else "Mean error",
+        title="Accuracy" if is_accuracy else capitalize(METRICS[gate.metric].noun),
         lines=_pair_lines(
             [(at, one.stable if one else None) for at, one in found],
             [(at, one.candidate if one else None) for at, one in found],
         ),
         marks=marks,
-        format_y=format_percent if is_accuracy else format_number,
+        format_y=format_percent if gate.metric in SHARE_METRICS else format_number,
     )
 
 

@@ -10,13 +10,13 @@ from sluice_core.text import hide_passwords
 from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.message import get_code
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import PauseReason, Status
 from sluice_ui.formats import capitalize
 
 from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
-from sluice.services.rollout_view import RolloutView, name_models
+from sluice.services.rollout_view import RolloutView, describe_overturned, name_models
 from sluice.services.rollouts import PENDING_MESSAGE, is_rejected
 
 FAILURES: Final = frozenset({"RolledBack", "Undone"})
@@ -48,6 +48,8 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
         replaced = "as the first model" if record.is_first_model else replaced
         reports = [one.message for one in record.decisions if one.reason == "Promoted"]
         details = [capitalize(one.partition("; ")[2]) for one in reports]
+        if finding := add_model_names(record.overturned, record.models):
+            return Headline("warn", f"{model} was promoted {replaced}.", [finding])
         return Headline("good", f"{model} was promoted {replaced}.", details)
     cause = _explain_cause(add_model_names(record.ending["cause"], record.models), tiles)
     tone = "bad" if outcome in FAILURES else "plain"
@@ -107,7 +109,9 @@ def _describe_trial(
     view: RolloutView, status: Status, message: str, tiles: Sequence[GateTile]
 ) -> Headline:
     model, tone = _name(view, status.candidate), "active"
-    if status.pause is not None or get_code(status.message) == "Suspended":
+    if status.pause is not None and status.pause.reason is PauseReason.TRADE_OFF:
+        tone, title = "warn", f"{model} has a trade-off that needs your decision."
+    elif status.pause is not None or get_code(status.message) == "Suspended":
         tone, title = "warn", f"The rollout of {model} is paused."
     elif get_code(status.message) == "WaitingForApproval":
         tone, title = "warn", f"{model} is waiting for approval at step {status.step + 1}."
@@ -136,6 +140,9 @@ def _describe_other(
     if status.retreat is not None and status.phase is Phase.ROLLING_BACK:
         cause = _explain_cause(name_models(view, status.retreat.cause), tiles)
         return Headline("bad", f"{candidate} is being rolled back. {traffic}", cause)
+    if overturned := describe_overturned(view):
+        title = f"Late labels contradict the promotion of {_name(view, status.stable)}."
+        return Headline("bad", f"{title} {traffic}", [overturned])
     was_removed = bool(status.history) and status.history[-1].outcome.value != "Promoted"
     if was_removed and status.phase in {Phase.ROLLED_BACK, Phase.HEALTHY}:
         if status.phase is Phase.HEALTHY:

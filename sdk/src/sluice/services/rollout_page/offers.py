@@ -9,17 +9,18 @@ from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.load import parse
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import GateRole, Spec
 from sluice_core.errors import SpecError
 from sluice_core.phase import Phase
-from sluice_core.types import Action, ActionVerb, Observation, Revision
+from sluice_core.types import Action, ActionVerb, Observation, Revision, Verdict
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, Object, name_of
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.model_names import name_model, name_models
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts, choose_revision
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable
-from sluice_operator.rollout.status import PauseReason, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 
 from sluice.services.access import Right
 from sluice.services.rollout_actions import ActionResult, reject_repeated_undo, submit_action
@@ -49,6 +50,7 @@ class Command:
 
 
 COMMANDS: Final = {
+    "accept": Command(ActionVerb.ACCEPT, "Accept", ("accept",)),
     "promote": Command(ActionVerb.PROMOTE, "Approve step", ("promote",)),
     "resume": Command(ActionVerb.RESUME, "Resume", ("resume",)),
     "pause": Command(ActionVerb.PAUSE, "Pause", ("pause",)),
@@ -59,7 +61,9 @@ COMMANDS: Final = {
     "undo": Command(ActionVerb.UNDO, "Undo promotion", ("undo",)),
 }
 """The actions, by their names in addresses."""
-_BYPASSES: Final = frozenset({ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL})
+_BYPASSES: Final = frozenset(
+    {ActionVerb.PROMOTE, ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, ActionVerb.ACCEPT}
+)
 
 
 class StaleActionError(SpecError):
@@ -128,8 +132,36 @@ def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
         spec = read_spec(body)
     for key, command in COMMANDS.items():
         revision = choose_revision(status, spec, command.verb)
-        if revision and _is_possible(target, spec, status, command.verb, revision):
+        is_possible = _check_concerns(body, status, command.verb)
+        if is_possible is None:
+            is_possible = _is_possible(target, spec, status, command.verb, revision)
+        if revision and is_possible:
             yield _build_offer(body, spec and apply_defaults(spec), status, key, revision)
+
+
+def _check_concerns(body: Object, status: Status, verb: ActionVerb) -> bool | None:
+    """Return whether the concerns allow an action, or None if it does not depend on them.
+
+    The controller's rule needs the gates' evidence for this, which only the record has.
+    """
+    is_held = status.pause is not None and status.pause.reason in CONCERN_PAUSES
+    if verb is not ActionVerb.ACCEPT:
+        return False if verb is ActionVerb.RESUME and is_held else None
+    if status.follow_up:
+        return bool(status.follow_up.overturned)
+    return is_held or bool(status.pause and _list_concerned(body, status))
+
+
+def _list_concerned(body: Object, status: Status) -> list[Object]:
+    """Return the gates whose findings an acceptance covers. Suspicions count only on their own."""
+    gates = [
+        gate
+        for gate in body["status"].get("gates", ())
+        if gate["role"] != GateRole.OBSERVE
+        and (gate.get("concern") or gate["verdict"] == Verdict.HARM)
+        and f"{gate['name']}/{gate.get('concern')}" not in status.accepted
+    ]
+    return [gate for gate in gates if gate.get("concern") != Concern.SUSPECTED] or gates
 
 
 def _is_possible(
@@ -154,6 +186,8 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
     verb, plan = COMMANDS[key].verb, spec.strategy.plan if spec else ()
     is_approval = status.step < len(plan) and plan[status.step].approval is not None
     gates = body["status"].get("gates", ()) if verb in _BYPASSES else ()
+    if verb is ActionVerb.ACCEPT:
+        gates = _list_concerned(body, status)
     model = name_models(status).get(revision, revision)
     seen = f"{body['metadata']['uid']} {status.last_action}"
     return Offer(
@@ -177,8 +211,12 @@ def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model:
     is_step_pause = status.pause is not None and status.pause.reason is PauseReason.STEP
     if verb in ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):
         return _describe_next_step(spec, status, model)
+    if verb is ActionVerb.ACCEPT and status.follow_up:
+        return f"{model} stays stable, and later labels no longer count for its promotion."
     restored = _name(status.previous or find_previous_stable(status))
     return {
+        ActionVerb.ACCEPT: f"These findings no longer stop the rollout of {model}. It still has to"
+        " pass the remaining steps and the other gates.",
         ActionVerb.PAUSE: f"{model} keeps its {status.weight}% of the traffic until you resume the"
         " rollout. Proven harm still rolls it back.",
         ActionVerb.RESUME: f"The rollout of {model} continues where it paused. It pauses again if"

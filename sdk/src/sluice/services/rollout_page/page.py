@@ -34,9 +34,11 @@ from sluice.services.rollouts import STOPPED, build_current_view, open_rollouts
 from sluice.services.target import Target
 
 _TONES: Final = {
-    **dict.fromkeys(("GateHarm", "RollingBack", "Failed", "Stopped", *FAILURES), "bad"),
+    **dict.fromkeys(
+        ("GateHarm", "RollingBack", "Failed", "Stopped", "VerdictOverturned", *FAILURES), "bad"
+    ),
     **dict.fromkeys(("Paused", "ActionIgnored", "WaitingForClearance"), "warn"),
-    **dict.fromkeys(("GateSafe", "Promoted", "Adopted"), "good"),
+    **dict.fromkeys(("GateSafe", "Promoted", "Adopted", "VerdictRestored"), "good"),
 }
 
 
@@ -226,4 +228,5 @@ def _build_current(body: Object, status: Status, record: AttemptRecord) -> Attem
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
     shown = gates or list(list_final_gates(record))
     is_in_step = status.phase.value in {"Shadowing", "Progressing"}
-    return _assemble(record, status, build_tiles(record, shown, awaited if is_in_step else ()))
+    tiles = build_tiles(record, shown, awaited if is_in_step else (), status.accepted)
+    return _assemble(record, status, tiles)

@@ -26,6 +26,7 @@ from sluice_operator.rollout.status import GateState
 from sluice.services.error_messages import format_message
 from sluice.services.history.counterfactual import changed_anything
 from sluice.services.history.explain import NumberedDecision, explain_decision
+from sluice.services.history.outcome import find_overturned
 from sluice.services.history.source import ReplayedAttempt
 from sluice.services.history.verify_record import find_mismatches
 from sluice.services.rollout_page.journal import add_details, read_outline, replay_moment
@@ -99,6 +100,11 @@ class AttemptRecord:
     def is_first_model(self) -> bool:
         """Whether the attempt had no stable model to compare with, and so no steps or gates."""
         return self.number <= 1 and not self.stable
+
+    @property
+    def overturned(self) -> str:
+        """How late labels contradict the promotion, or "" if they do not."""
+        return find_overturned((one.reason, one.message) for one in self.decisions)
 
     @property
     def active_decisions(self) -> list[RecordedDecision]:
@@ -229,6 +235,9 @@ def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> 
     judging = [one for one in replay if one.decision.status.judged_revision] or replay
     polls = [one for one in replay if one.seen.windows] or judging
     status = judging[-1].decision.status
+    latest = next(
+        (one for one in replay[::-1] if one.decision.status.evidence_revision), judging[-1]
+    )
     judged, baseline = status.judged_revision or status.stable, status.baseline_revision
     record = AttemptRecord(
         name=name,
@@ -237,7 +246,7 @@ def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> 
         stable=baseline.name if baseline and baseline != judged else "",
         models=name_models(status),
         spec=apply_defaults(polls[-2:][0].spec),
-        states=status.gates,
+        states=latest.decision.status.gates,
     )
     for past in (one for one in replay[-1].decision.status.history if one.number == number):
         ended_at = past.ended_at.isoformat()

@@ -17,10 +17,12 @@ from sluice_ui.charts import Chart, Rule
 from sluice_ui.formats import format_number, format_percent
 
 from sluice.services.history.outcome import describe_proven_harm
-from sluice.services.hypotheses import ANY_AMOUNT, describe_harm, describe_safety
+from sluice.services.hypotheses import ANY_AMOUNT, describe_harm
 from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
+from sluice.services.rollout_view import SHARE_METRICS, describe_concern
+from sluice.services.verdict_wording import describe_goal
 
 MAX_SEGMENT_TILES: Final = 6
 """Further segments of a gate are rows in a table."""
@@ -65,6 +67,8 @@ class GateTile:
     note: str = ""
     """Explains an estimate that could be misread."""
     is_awaited: bool = False
+    concern: str = ""
+    """The label of a finding that pauses the rollout instead of rolling it back."""
     facts: Sequence[tuple[str, str]] = ()
     bars: Sequence[EvidenceBar] = ()
     chart: Chart | None = None
@@ -74,11 +78,15 @@ class GateTile:
     @property
     def is_deciding(self) -> bool:
         """Whether the gate has proven harm, and that causes a rollback."""
-        return self.status["verdict"] == "Harm" and self.status.get("role") != GateRole.OBSERVE
+        is_enforced = self.status.get("role") != GateRole.OBSERVE
+        return self.status["verdict"] == "Harm" and is_enforced and not self.concern
 
 
 def build_tiles(
-    record: AttemptRecord, gates: Sequence[Plain], awaited: Collection[str] = ()
+    record: AttemptRecord,
+    gates: Sequence[Plain],
+    awaited: Collection[str] = (),
+    accepted: Collection[str] = (),
 ) -> list[GateTile]:
     """Return the tiles for gates in the format of a status, with the deciding ones first."""
     defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
@@ -90,7 +98,11 @@ def build_tiles(
         for shown in gates
     ]
     tiles = [
-        replace(one, is_awaited=one.status["name"] in awaited and one.status["verdict"] != "Safe")
+        replace(
+            one,
+            is_awaited=one.status["name"] in awaited and one.status["verdict"] != "Safe",
+            concern=describe_concern(one.status, accepted),
+        )
         for one in tiles
     ]
     steps = record.spec.strategy.plan if record.spec else ()
@@ -99,6 +111,7 @@ def build_tiles(
         tiles,
         key=lambda one: (
             not one.is_deciding,
+            not one.concern,
             not one.is_awaited,
             one.status["verdict"] != "Harm",
             one.status.get("role") != GateRole.OBJECTIVE,
@@ -120,7 +133,9 @@ def list_final_gates(record: AttemptRecord) -> Iterator[Plain]:
         if saved and (is_newer or saved.get("eHarm") == last.get("eHarm")):
             yield saved
         else:  # the next attempt started before the evidence was saved
-            yield {key: saved[key] for key in ("role", "metric") if key in saved} | dict(last)
+            yield {key: saved[key] for key in ("role", "metric", "concern") if key in saved} | dict(
+                last
+            )
 
 
 def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rule]) -> GateTile:
@@ -134,7 +149,7 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
     tile = GateTile(
         status=shown,
         sentence=_describe_verdict(gate, state, shown["verdict"]),
-        goal=describe_safety(gate),
+        goal=describe_goal(gate, state),
         note=_explain_estimate(gate, shown),
         facts=_list_facts(shown, unit),
         segments=list(_build_segments(gate, shown, segment, points, marks)),
@@ -151,6 +166,8 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
         EvidenceBar(label=f"{kind} of harm", value=shown["eHarm"], needed=harm, colour="bad"),
         EvidenceBar(label=f"{kind} of safety", value=shown["eSafe"], needed=safety, colour=colour),
     ]
+    if gate.metric is Metric.PREDICTED_TOTAL:  # it has no test of harm
+        del bars[0]
     if of_segments := [one.bar for one in tile.segments if one.bar]:
         worst = max(of_segments, key=lambda bar: bar.value)
         bars.insert(0, replace(worst, label="Evidence of harm in the worst segment"))
@@ -174,8 +191,8 @@ def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
             harm += ", overall or in a segment"
         return f"The candidate {harm.replace(ANY_AMOUNT, '')}."
     if verdict == "Safe":
-        return f"The candidate {describe_safety(gate)}."
-    return f"It is not proven that the candidate {describe_safety(gate)}."
+        return f"The candidate {describe_goal(gate, state)}."
+    return f"It is not proven that the candidate {describe_goal(gate, state)}."
 
 
 def _explain_estimate(gate: Gate, shown: Plain) -> str:
@@ -218,7 +235,7 @@ def _build_segments(
     gate: Gate, shown: Plain, needed: float | None, points: charts.Points, marks: list[Rule]
 ) -> Iterator[SegmentTile]:
     test = build_hypotheses(gate)
-    style = "{:.1%}".format if gate.metric is Metric.ACCURACY else "{:.4g}".format
+    style = "{:.1%}".format if gate.metric in SHARE_METRICS else "{:.4g}".format
     for index, one in enumerate(shown.get("segments", ())):
         name, is_tile = f"{one['column']}={one['value']}", index < MAX_SEGMENT_TILES
         yield SegmentTile(
