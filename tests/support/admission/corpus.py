@@ -40,6 +40,9 @@ from support.admission.objects import (
     without,
 )
 
+DETECTION = {"name": "found", "metric": "Detection"}
+COSTS = {"falsePositive": "1", "falseNegative": "20"}
+COST = {"name": "cost", "metric": "Cost", "costs": COSTS}
 PREVIEWED = {"type": "Canary", "steps": [{"preview": {"testers": ["qa"]}}, {"setWeight": 10}]}
 
 
@@ -346,7 +349,32 @@ CASES: tuple[Case, ...] = (
         gates(MISSED | {"margin": "2.5", "error": {"marginUnit": "Target"}}),
     ),
     _pair("labels-are-needed", gates(RIGHT, MISSED), gates(without(COVERED, "labels"))),
-    _pair("labels-are-not-needed", gates(PAIRS), gates(PAIRS | {"labels": LABELS})),
+    _pair(
+        "labels-are-not-needed",
+        gates(PAIRS | {"labels": LABELS}),
+        gates(ERRORS | {"labels": LABELS}),
+    ),
+    _pair(
+        "label-options-need-pairs",
+        gates(DETECTION | {"labels": LABELS | {"default": "0"}}),
+        gates(RIGHT | {"labels": LABELS | {"default": "0"}}),
+    ),
+    _pair(
+        "positive-is-supported", gates(RIGHT | {"positive": "1"}), gates(PAIRS | {"positive": "1"})
+    ),
+    _pair("costs-are-needed", gates(COST), gates(without(COST, "costs"))),
+    _pair("costs-are-not-needed", gates(DETECTION), gates(DETECTION | {"costs": COSTS})),
+    _pair(
+        "costs-are-positive", gates(COST), gates(COST | {"costs": COSTS | {"falsePositive": "0"}})
+    ),
+    _pair(
+        "margin-is-a-share", gates(DETECTION | {"margin": "0"}), gates(DETECTION | {"margin": "1"})
+    ),
+    _pair(
+        "confirm-bursts-is-supported",
+        gates(SLO | {"confirmBursts": False}),
+        gates(PAIRS | {"confirmBursts": False}),
+    ),
     _pair("kpi-is-needed", gates(SALES), gates(without(SALES, "kpi"))),
     _pair("kpi-is-not-needed", gates(ERRORS), gates(ERRORS | {"kpi": FIGURE})),
     _pair(

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from datetime import timedelta
-from functools import lru_cache
 
 import numpy as np
 from sluice_core.api.scalars import format_duration
@@ -14,7 +13,7 @@ from sluice_ledger.queries import PairLogQuery
 from sluice_ledger.score import parse_score
 from sluice_ledger.ticks import TICK_SECONDS
 
-from sluice_operator.judge.pairs.reader import MAX_PAGES, read_window
+from sluice_operator.judge.pairs.reader import read_window
 from sluice_operator.judge.pairs.rows import PairPage, Values
 
 
@@ -22,7 +21,7 @@ class PairLog:
     """The pair log in one pass. Gates at the same position share its pages."""
 
     def __init__(self) -> None:
-        self._fetch = lru_cache(MAX_PAGES)(_fetch_page)
+        self._pages: dict[tuple[PairLogQuery, bool], tuple[PairPage, float | None]] = {}
 
     def read(self, ledger: Ledger, name: str, question: GateQuery) -> Window:
         """Return the window of one gate.
@@ -42,18 +41,14 @@ class PairLog:
                 since=since,
                 columns=question.by,
             )
-            page, retention = self._fetch(ledger, query, is_numeric)
+            if (key := (query, is_numeric)) not in self._pages:
+                found = ledger.query(query)
+                self._pages[key] = _to_arrays(found, is_numeric), found.retention_seconds
+            page, retention = self._pages[key]
             _check_retention(question.maturity, retention)
             return page
 
         return read_window(read_page, ledger.last_arrival(), question)
-
-
-def _fetch_page(
-    ledger: Ledger, query: PairLogQuery, is_numeric: bool
-) -> tuple[PairPage, float | None]:
-    found = ledger.query(query)
-    return _to_arrays(found, is_numeric), found.retention_seconds
 
 
 def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:

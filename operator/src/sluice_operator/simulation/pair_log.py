@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 from sluice_core.errors import SpecError
@@ -53,7 +54,7 @@ class SimulatedPairLog:
     def window(self, query: GateQuery, now: int) -> Window:
         """Return the window of a gate that is judged on a tally."""
         try:
-            return read_window(lambda *span: self._read(*span, now, query.by), now, query)
+            return read_window(partial(self._read, now=now, columns=query.by), now, query)
         except SpecError as error:
             return query.no_data(str(error))
 

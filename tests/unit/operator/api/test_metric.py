@@ -16,6 +16,7 @@ from support.messages import raises
 NEEDS = {
     Metric.BUSINESS_KPI: {"kpi": FIGURE},
     Metric.COUNTERS: {"counters": COUNTERS},
+    Metric.COST: {"costs": {"falsePositive": "1", "falseNegative": "20"}},
 }
 PAIRS = [(metric, how) for metric, known in COMPARISONS.items() for how in known]
 

@@ -19,7 +19,7 @@ from sluice_operator.judge.pairs.table import add_tallies, tally_page
 
 ReadPage = Callable[[int, int], PairPage]
 """Returns the changes after a position, for the pairs that were predicted after a second one."""
-MAX_PAGES = 10
+MAX_PAGES = 5
 """Pages per window, which limits the duration of a pass."""
 REFERENCE_PAIRS, CUT_PAIRS = 2**11, 2**16
 """The reference is rebuilt whenever the pairs have doubled, up to this many. Matching the flagged
