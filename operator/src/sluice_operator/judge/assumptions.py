@@ -35,7 +35,10 @@ def describe_bursts(test: GateHypotheses, evidence: Evidence) -> str:
         )
         return Message("BurstsAboveLimit", text, size=size, limit=test.max_burst)
     if test.comparison == ABSOLUTE or test.kind == REJECTIONS:
-        text = f"{found}, so a Safe verdict on few requests is less certain; raise minSamples"
+        text = (
+            f"{found}, so an early Safe verdict is provisional; with confirmBursts, a rollout that"
+            " waits for this gate needs more requests before the promotion"
+        )
         return Message("BurstsWeakenSafety", text, size=size)
     return ""
 
