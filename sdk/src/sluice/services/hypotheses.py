@@ -42,8 +42,9 @@ def describe_safety(gate: Gate) -> str:
             return f"{within}, or adds less than that to stable's distance from the true total"
         case Metric.CLASS_RECALL:
             return within
-    is_strict = gate.comparison is Comparison.PAIRED and not gate.margin
-    return "is better than stable on the same requests" if is_strict else within
+        case _:
+            is_strict = gate.comparison is Comparison.PAIRED and not gate.margin
+            return "is better than stable on the same requests" if is_strict else within
 
 
 def describe_trade_off(gate: Gate) -> str:
