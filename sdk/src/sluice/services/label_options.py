@@ -112,10 +112,12 @@ def warn_about_retention(target: Target, labels: Labels | None) -> None:
 
 
 def _read_retention(target: Target) -> timedelta | None:
+    from sluice_ledger.http_client import HttpLedger  # noqa: PLC0415 - slow to import
+
     try:
         if not target.is_cluster:
             return Home(root=target.home).read_retention()
         with open_named_ledger(target, None, "operator") as ledger:
-            return ledger.read_retention()
+            return ledger.read_retention() if isinstance(ledger, HttpLedger) else None
     except KNOWN_ERRORS:  # the operator checks the period again
         return None
