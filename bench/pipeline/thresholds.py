@@ -14,6 +14,7 @@ import numpy as np
 import pandas as pd
 from sklearn.ensemble import HistGradientBoostingClassifier
 from sklearn.metrics import average_precision_score
+from sluice_components.draft.estimator import MANY_POSITIVES
 from sluice_components.train.threshold import ThresholdPlan, tune_threshold
 
 FLIGHTS: Final = Path(__file__).resolve().parents[2] / "examples/flights/raw/flights.csv"
@@ -26,7 +27,7 @@ CASES: Final = {
     "weak, 0.3%": (WEAK, 0.003, 40_000),
 }
 """The features, the share of positives and the training rows."""
-DRAFTED: Final = {"l2_regularization": 10, "max_depth": 3, "early_stopping": False}
+DRAFTED: Final = {"l2_regularization": 10, "early_stopping": False}
 OTHERS: Final[tuple[dict[str, Any], ...]] = ({"l2_regularization": 10}, {})
 NEW_ROWS: Final = 100_000
 STEPS: Final = 4
@@ -37,8 +38,9 @@ def measure(
     rows: pd.DataFrame, new: pd.DataFrame, features: list[str], *, compares: bool
 ) -> list[float]:
     """Return the flag rate over the prevalence, the recall, and each average precision."""
+    drafted = DRAFTED | {"max_depth": 3 if rows.y.sum() < MANY_POSITIVES else None}
 
-    def fit(part: pd.DataFrame, parameters: dict[str, Any] = DRAFTED) -> Any:
+    def fit(part: pd.DataFrame, parameters: dict[str, Any] = drafted) -> Any:
         model = HistGradientBoostingClassifier(**parameters, random_state=7)
         return model.fit(part[features], part.y)
 

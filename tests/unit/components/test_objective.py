@@ -94,6 +94,7 @@ def test_the_final_model_flags_as_many_new_rows_as_were_positive(detector):
 
     assert flagged == pytest.approx((ROWS.y == "fraud").mean(), rel=0.15)
     assert not refusals(detector)
+    assert "accuracy" not in " ".join(read_evaluation(detector).warnings)
 
 
 def test_the_package_its_card_and_its_report_name_the_objective(detector):

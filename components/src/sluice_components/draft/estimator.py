@@ -12,7 +12,7 @@ _MOST_CLASSES: Final = 50
 _FEW_CLASSES: Final = 10
 _SMALL_CLASS: Final = 50
 """A smaller class may keep only one training row after the split, which early stopping rejects."""
-_MANY_POSITIVES: Final = 2000
+MANY_POSITIVES: Final = 500
 """With fewer rows of a rare class, deep trees memorize them. See docs/internals/thresholds.md."""
 
 
@@ -38,7 +38,7 @@ def _write_trees(goal: Goal, *, is_rare: bool) -> Iterator[str]:
     # The penalty is relative to the sum of p (1 - p) in a leaf, which is small with many classes.
     penalty = 10 if goal.classes <= _FEW_CLASSES else 1
     stopping = ", early_stopping: false" if is_rare or goal.smallest_class < _SMALL_CLASS else ""
-    depth = ", max_depth: 3" if is_rare and goal.smallest_class < _MANY_POSITIVES else ""
+    depth = ", max_depth: 3" if is_rare and goal.smallest_class < MANY_POSITIVES else ""
     yield "class: sklearn.ensemble.HistGradientBoostingClassifier"
     yield "# without regularization, trees are overconfident, especially about rare classes"
     yield f"parameters: {{l2_regularization: {penalty}{depth}{stopping}}}"

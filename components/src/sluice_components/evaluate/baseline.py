@@ -11,6 +11,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_package.objective import Goal, Objective
 
 from sluice_components.evaluate.confidence_interval import (
     Interval,
@@ -53,6 +54,18 @@ class ConstantAnswer:
     """The default predictions. For regression, these are the median."""
     mean: RegressionPredictions | None = None
     """For regression, the mean, which is used for squared-error metrics."""
+    objective: Objective | None = None
+    """The model's objective, which decides the metrics that are compared."""
+
+    def is_relevant(self, metric: AnyMetric) -> bool:
+        """Return False for a metric on which a constant can beat a good model of this objective."""
+        if self.objective is None:
+            return True
+        if metric is Metric.ACCURACY:
+            has_threshold = self.objective.goal is Goal.DETECT or self.objective.costs
+            return not (has_threshold and self.objective.has_probabilities)
+        is_mean = self.objective.loss == "squared" and self.objective.has_total
+        return not (is_mean and metric is RegressionMetric.MEAN_ABSOLUTE_ERROR)
 
     def choose(self, metric: AnyMetric) -> AnyPredictions:
         """Return the constant predictions that are best for this metric."""
@@ -149,7 +162,7 @@ def _find_shortfall(said: AnyPredictions, constant: ConstantAnswer, rule: Baseli
 def _compare(
     said: AnyPredictions, constant: ConstantAnswer
 ) -> Iterator[tuple[AnyMetric, Interval]]:
-    for metric in COMPARED:
+    for metric in filter(constant.is_relevant, COMPARED):
         pair = said, constant.choose(metric)
         if metric in SQUARED:
             ours, theirs = (_square_errors(one) for one in pair)

@@ -169,7 +169,7 @@ def evaluate(
         answered=answered,
         said=predictions,
         metrics=metrics,
-        constant=constant,
+        constant=constant and replace(constant, objective=objective),
         importances=importances(model, inputs, answered, config.seed, train.frame),
         numeric=config.numeric,
         groups={name: hide_groups(frame, name) for name in config.protected},

@@ -42,7 +42,8 @@ FEW_POSITIVES: Final = 100
 """With fewer, sampling alone changes the flag rate by more than 10%."""
 _BAND: Final = np.linspace(0.8, 1.2, 21)
 """Multiples of the flag rate whose thresholds are averaged, which centres the result in a gap."""
-_MAX_RATE_FACTOR: Final = 2
+_SEPARATED: Final = 0.7
+"""A model with this precision and recall on its training rows counts as separating them."""
 _STANDARD_ERRORS: Final = 3
 _EDGE: Final = 1e-6
 """The smallest distance of a probability from 0 and 1."""
@@ -109,12 +110,16 @@ def tune_threshold(
     plan = plan.model_copy(update={"positive": plan.positive or usual})
     warning = _check_counts(counts)
     is_positive, scores = class_texts(truth) == plan.positive, np.empty(len(rows))
+    learned = []
     for unused, held in _list_folds(rows, plan):
         _require_both_classes(is_positive[~unused])
-        scores[held] = _score(fit(frame.drop(rows.index[unused])), rows[held], plan)
+        found = _score(fit(frame.drop(rows.index[unused])), rows, plan)
+        scores[held] = found[held]
+        learned.append(found[~unused])
     threshold = choose_threshold(scores, is_positive, plan.costs)
     if plan.costs is None:
-        threshold = _keep_rate(threshold, _score(model, rows, plan), float(is_positive.mean()))
+        rate = float((np.concatenate(learned) >= threshold).mean())
+        threshold = _transfer(threshold, _score(model, rows, plan), is_positive, rate)
     rule = OutputRule(positive=plan.positive, threshold=threshold)
     return TunedThreshold(rule=rule, warning=warning)
 
@@ -180,14 +185,19 @@ def _score(model: Any, rows: pd.DataFrame, plan: ThresholdPlan) -> Scores:
         ) from error
 
 
-def _keep_rate(threshold: float, scores: Scores, rate: float) -> float:
-    """Correct a threshold that is on the wrong side of many equal scores of the final model."""
-    levels, counts = np.unique(scores, return_counts=True)
-    factor = (scores >= threshold).mean() / rate
-    if len(levels) == 1 or 1 / _MAX_RATE_FACTOR <= factor <= _MAX_RATE_FACTOR:
+def _transfer(threshold: float, final: Scores, is_positive: Mask, rate: float) -> float:
+    """Return the threshold at which the final model flags this share of its own training rows.
+
+    The scale of a weak model's probabilities differs between fits, but its ranks transfer well. If
+    a model separates its training rows, their ranks say nothing about new rows in between.
+    """
+    levels, counts = np.unique(final, return_counts=True)
+    flags = final >= threshold
+    overlap = (flags & is_positive).sum() / max(flags.sum(), is_positive.sum())
+    if len(levels) == 1 or overlap >= _SEPARATED:
         return threshold
-    above = 1 - np.cumsum(counts)[:-1] / len(scores)
-    best = int(np.abs(np.log(above / rate)).argmin())
+    above = 1 - np.cumsum(counts)[:-1] / len(final)
+    best = int(np.abs(np.log(above / (rate or is_positive.mean()))).argmin())
     return _round(levels[best : best + 2].mean())
 
 
