@@ -15,6 +15,7 @@ from support.console.rollouts import start
 from support.local.simulated import HEALTHY, SimulatedLaptop
 
 ROWS, ROWS_PER_SECOND = 40_000, 5_000
+_STARTUP_SECONDS = 3
 LATE = timedelta(days=3)
 DETECTION = {"name": "quality", "role": "Objective", "metric": "Detection", "minSamples": 50}
 STEPS = [
@@ -34,7 +35,7 @@ def build_pairs(threshold=0.5, *, is_corrected=False):
     missed = flags[0] & (rng.random(ROWS) < 0.3 * is_corrected)
     flags[1] ^= missed | np.roll(missed, 1)
     return SimulatedPairs(
-        times=np.arange(ROWS) // ROWS_PER_SECOND,
+        times=_STARTUP_SECONDS + np.arange(ROWS) // ROWS_PER_SECOND,
         predictions=np.where(flags, "1", "0"),
         confidences=np.where(flags, scores, 1 - scores),
         labels=np.where(truth, "1", "0"),
@@ -44,7 +45,7 @@ def build_pairs(threshold=0.5, *, is_corrected=False):
 
 
 class PairedWorld(World):
-    """The rows start with the first query of a Paired gate."""
+    """The rows start shortly after the first query, when the candidate is ready."""
 
     log = began = None
 
@@ -77,7 +78,7 @@ def start_shadow(folder, pairs, gates=(DETECTION,)):
     """Serve version 1, and run the shadow of version 2 until it pauses or ends."""
     laptop = use_pairs(SimulatedLaptop.at(folder), pairs).wants("1").until(Phase.HEALTHY)
     start(laptop, "2", HEALTHY, STEPS, list(gates)).run(1)
-    for _ in range(ROWS // ROWS_PER_SECOND):
+    for _ in range(_STARTUP_SECONDS + ROWS // ROWS_PER_SECOND):
         if laptop.run(1).status.pause or laptop.status.candidate is None:
             break
     return laptop.run(1)
