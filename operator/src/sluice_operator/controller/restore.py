@@ -6,10 +6,11 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
+from sluice_core.api.rolloutrun import MAX_CHECKPOINT
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import DEGRADED, Outcome, Phase
-from sluice_core.tally import ModelObjective
+from sluice_core.tally import ModelObjective, Tally
 from sluice_core.types import ActionVerb, Revision
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
@@ -55,7 +56,23 @@ def dump_checkpoint(status: Status, spec: Spec | None = None) -> str:
     """Serialize the evidence of all gates, the current step and the spec as JSON.
 
     Non-ASCII characters are not escaped, because six characters for each would be too long.
+    Tallies that do not fit are left out. After a restart, they are counted again from the ledger.
     """
+    text = _dump(status, spec)
+    if len(text) <= MAX_CHECKPOINT:
+        return text
+    gates = {name: _drop_tally(state) for name, state in status.gates.items()}
+    return _dump(replace(status, gates=gates), spec)
+
+
+def _drop_tally(state: GateState) -> GateState:
+    if (paired := state.evidence.paired) is None:
+        return state
+    paired = replace(paired, tally=Tally(since=paired.tally.since, is_partial=True))
+    return replace(state, cursor="", evidence=replace(state.evidence, paired=paired))
+
+
+def _dump(status: Status, spec: Spec | None) -> str:
     revision = status.evidence_revision.name if status.evidence_revision else ""
     gates = _GATES.dump_python(dict(status.gates), mode="json")
     kept = {"step": status.step, "revision": revision, "gates": gates}

@@ -42,8 +42,10 @@ class PairEvidence:
     tally: Tally = field(default_factory=Tally)
     problem: LabelProblem | None = None
     concern: Concern | None = None
-    was_selective: bool = False
-    """Whether the labels have ever been found to be selective or provisional."""
+    selective_since: int | None = None
+    """When the labels were first found to be selective or provisional, on the tally's clock."""
+    safe_after: int | None = None
+    """Pairs up to this time prove no safety, because one user sent too many of them."""
     corrections: int = 0
     proven_samples: int = 0
     """The samples with which the gate last became Safe."""

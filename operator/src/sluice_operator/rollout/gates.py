@@ -25,14 +25,15 @@ from sluice_core.api.v1alpha1 import (
     Spec,
 )
 from sluice_core.phase import Phase
-from sluice_core.tally import ModelObjective, TallyQuery
+from sluice_core.tally import ModelObjective, Tally, TallyQuery
 from sluice_core.text import format_count
 from sluice_core.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
 
 from sluice_operator.judge.burst_proof import is_safe_despite_bursts
+from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
-from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pair_evidence import Concern, PairEvidence
 from sluice_operator.judge.pairs.findings import describe_label_problem
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps
@@ -149,7 +150,12 @@ def get_gate_state(gate: Gate, status: Status) -> GateState:
     """Return a gate's state. A gate whose definition was edited starts from scratch."""
     test = build_hypotheses(gate)
     state = status.gates.get(gate.name)
-    return state if state is not None and state.test == test else GateState(test=test)
+    if state is not None and state.test == test:
+        return state
+    if state is None or state.evidence.paired is None or not can_tally(gate):
+        return GateState(test=test)
+    start = PairEvidence(tally=Tally(since=state.evidence.paired.tally.since))
+    return GateState(test=test, evidence=Evidence(paired=start))
 
 
 def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
@@ -212,7 +218,7 @@ def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
         return None
     evidence, objective = get_gate_state(gate, status).evidence, status.objective
     is_required = gate.metric in PAIRED_ONLY or gate.labels or evidence.paired
-    if not is_required and (objective is None or evidence.samples):
+    if not is_required and (objective is None or evidence.samples or evidence.pairs.unlabelled):
         return None
     is_numeric = gate.metric in {*ERROR_METRICS, Metric.PREDICTED_TOTAL}
     known = objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
@@ -224,7 +230,7 @@ def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
         costs=_costs(gate),
         error_cap=_highest_error(gate) or cap,
         default_label=gate.labels.default if gate.labels else None,
-        matches_flags=gate.metric is Metric.DETECTION and status.has_accepted(gate.name),
+        matches_flags=status.has_accepted(gate.name, Concern.FLAGS_MOVED),
     )
 
 
@@ -311,7 +317,7 @@ def find_blocking(spec: Spec, status: Status, names: Iterable[str], to: int) -> 
 
     def is_blocking(name: str) -> bool:
         if get_verdict(status, name) is not Verdict.SAFE:
-            return not any(status.has_accepted(name, concern) for concern in _WAIVED)
+            return not status.has_accepted(name, *_WAIVED)
         gate, state = spec.gate(name), status.gates[name]
         has_waited = any(name in step.analysis.gates for step in plan if step.analysis)
         is_last = name in awaited - later if has_waited else to >= len(plan)

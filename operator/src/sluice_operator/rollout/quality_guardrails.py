@@ -119,7 +119,7 @@ def _would_misjudge_canary(own: tuple[Gate, ...], status: Status | None) -> bool
     if any(gate.labels and not gate.labels.assume_random for gate in own):
         return True
     return status is not None and any(
-        paired.was_selective or status.has_accepted(name)
+        paired.selective_since is not None or status.has_accepted(name)
         for name, state in status.gates.items()
         if (paired := state.evidence.paired)
     )

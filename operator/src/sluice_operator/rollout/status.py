@@ -22,6 +22,7 @@ from sluice_core.types import (
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.pair_evidence import Concern
 
 ALL_TRAFFIC = 100
 """The weight of all requests, in percent."""
@@ -290,9 +291,10 @@ class Status:
         """The revision for which gates collect evidence, including during a follow-up."""
         return self.judged_revision or (self.stable if self.follow_up else None)
 
-    def has_accepted(self, gate: str, concern: str = "") -> bool:
-        """Return whether a user has accepted this concern of a gate, or by default any."""
-        return any(one.startswith(f"{gate}/{concern}") for one in self.accepted)
+    def has_accepted(self, gate: str, *concerns: Concern) -> bool:
+        """Return whether a user has accepted one of these concerns, by default any proven one."""
+        wanted = concerns or set(Concern) - {Concern.SUSPECTED}
+        return any(f"{gate}/{concern}" in self.accepted for concern in wanted)
 
     def get_objective(self, comparison: ModelComparison | None) -> ModelObjective | None:
         """Return the objective of this pass, preferring the known one to an incomplete reading."""

@@ -5,6 +5,7 @@ from dataclasses import replace
 from sluice_core.api.metric import Metric
 from sluice_core.types import Observation, UserTraffic
 
+from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.update import reset_safety
 from sluice_operator.judge.verdict import explain
 from sluice_operator.message import Message
@@ -42,11 +43,19 @@ def apply_user_traffic(before: Status, status: Status, seen: Observation) -> Sta
             state,
             users=users,
             by_user=name in by_user,
-            evidence=reset_safety(state.evidence) if users.has_dominant_user else state.evidence,
+            evidence=_discard_safety(state.evidence, status)
+            if users.has_dominant_user
+            else state.evidence,
         )
         for name, state in status.gates.items()
     }
     return replace(status, gates=gates)
+
+
+def _discard_safety(evidence: Evidence, status: Status) -> Evidence:
+    if (paired := evidence.paired) and status.mirror:
+        evidence = replace(evidence, paired=replace(paired, safe_after=paired.tally.newest))
+    return reset_safety(evidence)
 
 
 def find_user_traffic(status: Status) -> UserTraffic | None:

@@ -54,9 +54,20 @@ def test_chargebacks_count_after_their_maturity_without_a_timeout(flags, outcome
 
 def test_a_declaration_during_the_rollout_applies_to_the_earlier_pairs():
     rollout = Rollout(report_positives(binary()), ACCURACY, CLASSIFY).wait(DAY)
-    edited = spec(**shadow_policy(ACCURACY | {"labels": {"maturity": "1h", "default": "0"}}))
-    rollout.spec = rollout.spec.model_copy(update={"gates": edited.gates})
-    assert (rollout.wait(5).outcome, rollout.evidence.samples) == ("Healthy", 8_000)
+    for default in ("mistyped", "0"):
+        edited = spec(
+            **shadow_policy(ACCURACY | {"labels": {"maturity": "1h", "default": default}})
+        )
+        rollout.spec = rollout.spec.model_copy(update={"gates": edited.gates})
+        rollout.wait(5)
+    assert (rollout.outcome, rollout.evidence.samples) == ("Healthy", 8_000)
+
+
+def test_an_upload_that_is_sorted_by_class_keeps_the_canary_guardrail():
+    pairs = binary()
+    pairs = delay(pairs, pairs.labels == "1", HOUR + 5 - pairs.times)
+    rollout = Rollout(pairs, ACCURACY, CLASSIFY, then=CANARY).wait(10)
+    assert (rollout.status.weight, "canary-quality" in rollout.gates) == (10, True)
 
 
 def test_defaults_alone_prove_nothing_and_labels_after_the_maturity_replace_them():

@@ -6,22 +6,28 @@ import numpy as np
 import pytest
 from sklearn import metrics
 from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.rolloutrun import MAX_CHECKPOINT
 from sluice_core.errors import SpecError
-from sluice_core.types import ActionVerb, ModelComparison, Verdict
+from sluice_core.types import ActionVerb, ModelComparison, UserTraffic, Verdict
+from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.users import apply_user_traffic
 from support.rollout.pairs import (
     ACCURACY,
     AMOUNT,
     CLASSIFY,
+    DAY,
+    DETECT,
     DETECTION,
     MANY_CLASSES,
     Rollout,
     amounts,
     binary,
     build_pairs,
+    delay,
     shadow_policy,
 )
 from support.rollout.specs import spec
@@ -85,6 +91,25 @@ def test_accepting_a_trade_off_does_not_promote_a_worse_model_behind_it():
     assert rollout.outcome == "RolledBack"
 
 
+def test_accepting_a_suspicion_does_not_change_what_the_gate_tests():
+    pairs = binary(rare=True, flags=0.25)
+    rollout = Rollout(delay(pairs, pairs.times >= 0, DAY))
+    rollout.act(ActionVerb.ACCEPT)
+    assert (rollout.status.accepted, rollout.wait(2 * DAY).outcome) == (
+        ("quality/Suspected",),
+        "RolledBack",
+    )
+
+
+def test_a_stable_model_without_probabilities_is_matched_by_a_share_of_its_flags():
+    pairs = binary(rare=True, flags=0.6)
+    plain = replace(DETECT, has_probabilities=False)
+    rollout = Rollout(build_pairs(pairs.predictions, pairs.labels), objective=plain)
+    rollout.act(ActionVerb.ACCEPT)
+    stable, candidate = (pairs.predictions == "1")[:, pairs.labels == "1"].mean(axis=1)
+    assert 1 - rollout.evidence.paired.loss == pytest.approx(candidate / (0.6 * stable), rel=0.05)
+
+
 def test_an_acceptance_does_not_apply_to_the_next_candidate():
     rollout = Rollout(binary(rare=True, flags=2))
     rollout.act(ActionVerb.ACCEPT)
@@ -116,6 +141,44 @@ def test_a_lost_rare_class_keeps_the_candidate_in_the_shadow(rare_rows, outcome)
     rollout = Rollout(pairs, ACCURACY, MANY_CLASSES)
     assert (rollout.outcome, rollout.evidence.verdict) == (outcome, Verdict.SAFE)
     assert "class 'elk'" in rollout.status.message
+
+
+def test_the_first_labels_of_a_rare_class_overturn_nothing():
+    labels = np.random.default_rng(1).choice(["ant", "bee", "cat"], 3_000)
+    labels[-5:] = "elk"
+    pairs = build_pairs([labels, labels], labels)
+    pairs.predictions[1, -3:] = "ant"
+    rollout = Rollout(
+        replace(pairs, times=2 * pairs.times), ACCURACY | {"minSamples": 9_000}, MANY_CLASSES
+    )
+    assert rollout.status.gates["class-recall"].evidence.verdict is Verdict.SAFE
+    assert rollout.wait(DAY).outcome == "Shadowing"
+    assert rollout.status.gates["class-recall"].evidence.paired.concern == "Suspected"
+
+
+def test_a_moved_total_pauses_at_the_time_limit_of_a_shadow_without_labels():
+    pairs = amounts(candidate=0.43)
+    rollout = Rollout(delay(pairs, pairs.times >= 0), SQUARED, AMOUNT)
+    assert (rollout.outcome, rollout.wait(8 * DAY).outcome) == ("Shadowing", "TradeOff")
+    assert rollout.reasons.count("Paused") == 1
+
+
+def test_the_pairs_of_a_dominant_user_prove_no_safety_later():
+    pairs = binary()
+    rollout = Rollout(delay(pairs, pairs.times >= 0, DAY), ACCURACY, CLASSIFY)
+    seen = replace(rollout.passes[-1].seen, users=UserTraffic(has_dominant_user=True))
+    status = apply_user_traffic(rollout.status, rollout.status, seen)
+    rollout.memory.status = apply_user_traffic(status, status, replace(seen, users=UserTraffic()))
+    assert (rollout.wait(2 * DAY).outcome, rollout.evidence.samples) == ("Shadowing", 8_000)
+
+
+def test_tallies_that_exceed_the_checkpoint_are_counted_again_after_a_restart():
+    rollout = Rollout(amounts(), SQUARED | {"minSamples": 9_000}, AMOUNT)
+    many = dict.fromkeys(map(str, range(70)), rollout.status.gates["quality"])
+    text = dump_checkpoint(replace(rollout.status, gates=rollout.status.gates | many))
+    before, rollout.memory.status = rollout.evidence, load_checkpoint(rollout.status, text)
+    assert (len(text) < MAX_CHECKPOINT, rollout.evidence.paired.tally.cohorts) == (True, {})
+    assert rollout.wait(1).evidence.paired.tally.cohorts == before.paired.tally.cohorts
 
 
 def test_the_evidence_stays_small_with_a_thousand_classes():

@@ -42,7 +42,7 @@ class Accuracy(Measure):
     """A wrong class loses 1. The margin is a difference."""
 
     @override
-    def compute_losses(self, rows: PairRows, labels: Values) -> BoolArray:
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:
         return np.asarray(rows.page.predictions != labels)
 
     @override

@@ -48,12 +48,15 @@ class Detection(Accuracy):
     needs_positive = only_positives = True
 
     @override
-    def compute_values(self, rows: PairRows) -> BoolArray:
-        cut = rows.reference.cut
-        return ~(rows.flags if cut is None else np.stack((rows.scores[0] > cut, rows.flags[1])))
+    def compute_values(self, rows: PairRows) -> FloatArray | BoolArray:
+        if rows.reference.cut is None:
+            return ~rows.flags
+        # A tie counts as the mean of a random choice, which can only lower the wealth (Jensen).
+        stable, (score, share) = rows.scores[0], rows.reference.cut
+        return 1.0 - np.stack((np.where(stable == score, share, stable > score), rows.flags[1]))
 
     @override
-    def compute_losses(self, rows: PairRows, labels: Values) -> BoolArray:
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:
         return self.compute_values(rows)
 
     @override

@@ -48,8 +48,9 @@ class Reference(NamedTuple):
     """Evenly spaced quantiles of each model's scores."""
     classes: tuple[str, ...] = ()
     """The most frequent predictions."""
-    cut: float | None = None
-    """Stable flags as many rows as the candidate if it flags those with a higher score."""
+    cut: tuple[float, float] | None = None
+    """The score above which stable flags as many rows as the candidate, and the share of the rows
+    with exactly that score that it flags."""
 
 
 def is_present(labels: Values) -> BoolArray:
@@ -76,7 +77,9 @@ def build_reference(query: TallyQuery, predictions: Values, confidences: FloatAr
         return reference
     common = Counter(predictions.ravel().tolist()).most_common(_CLASSES)
     unflagged = int((predictions[1] != query.positive).sum())
-    cut = float(scores[0, max(unflagged - 1, 0)]) if query.matches_flags else None
+    score = float(scores[0, max(unflagged - 1, 0)])
+    share = ((scores[0] <= score).sum() - unflagged) / (scores[0] == score).sum()
+    cut = (score, float(share)) if query.matches_flags else None
     return reference._replace(classes=tuple(name for name, _ in common), cut=cut)
 
 
@@ -100,7 +103,7 @@ class PairRows:
         Raises:
             SpecError: A model does not record them.
         """
-        if self.query.is_multiclass or np.isnan(self.page.confidences).any():
+        if self.query.is_multiclass or np.isnan(self.page.confidences).all(axis=1).any():
             raise SpecError(
                 "this metric needs the probabilities of two classes, which one of the models does"
                 " not return; use Accuracy or Detection",

@@ -80,6 +80,12 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
     )
 
 
+def drop_until(tally: Tally, time: int) -> Tally:
+    """Return the tally without the cohorts that began by this time."""
+    last = time // find_cohort_length(tally.newest)
+    return replace(tally, cohorts={key: one for key, one in tally.cohorts.items() if key > last})
+
+
 def limit_groups(before: Tally, more: Tally) -> Tally:
     """Move the classes for which the evidence has no room to `(other)`."""
     known = {OTHER, *(() if more.is_recount else before.groups.get(CLASSES, ()))}

@@ -27,6 +27,8 @@ from sluice_operator.judge.pairs.wealth import bet_on_errors
 from sluice_operator.judge.segments import get_overall_test, list_columns, recount_segments
 
 _LOSS_DIGITS = 6
+_UPLOAD_SECONDS = 600
+"""How long the upload of a file that is sorted by outcome may take."""
 _ONLY_CANDIDATE_WRONG, _ONLY_STABLE_WRONG = (0, 0, 1, 0, 1, 0), (0, 1, 0, 1, 0, 0)
 
 
@@ -42,13 +44,16 @@ def update_pairs(
     usable = UsableTally(test, tally, earlier_loss)
     overall = get_overall_test(test, before)
     proof, samples = _prove(overall, usable)
+    safe_samples = samples
+    if old.safe_after is not None:
+        later = UsableTally(test, table.drop_until(tally, old.safe_after), earlier_loss)
+        (_, log_safe, _), safe_samples = _prove(overall, later)
+        proof = proof._replace(log_safe=log_safe)
     e_harm, e_safe = (exp(min(one, log(GREATEST_E))) for one in proof[:2])
     paired = replace(
         paired,
         problem=usable.selection.problem,
-        was_selective=old.was_selective
-        or usable.selection.problem is LabelProblem.PROVISIONAL
-        or are_selective(test, usable.sums),
+        selective_since=_track_selection(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
         loss=round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS),
     )
@@ -58,7 +63,7 @@ def update_pairs(
         paired=paired,
         windows=before.windows + 1,
         samples=samples,
-        safe_samples=samples,
+        safe_samples=safe_samples,
         e_harm=e_harm,
         e_safe=e_safe,
         e_harm_max=max(e_harm, before.e_harm_max),
@@ -68,7 +73,17 @@ def update_pairs(
     after = replace(after, verdict=_decide(overall, before, after))
     counts = tuple(map(usable.count_column, list_columns(before)))
     after = recount_segments(test, before, after, counts, is_corrected=_is_corrected(before, after))
-    return _set_concern(before, after, proof.concern)
+    # A class that has only just received its first labels needs a proof, but contradicts none.
+    may_withdraw = not usable.measure.by_class or e_harm > SUSPICIOUS_E
+    return _set_concern(before, after, proof.concern, may_withdraw=may_withdraw)
+
+
+def _track_selection(test: GateHypotheses, paired: PairEvidence, usable: UsableTally) -> int | None:
+    """Return when the labels became selective. Only a brief phase is forgotten once it ends."""
+    since, now = paired.selective_since, paired.tally.now
+    if usable.selection.problem is LabelProblem.PROVISIONAL or are_selective(test, usable.sums):
+        return now if since is None else since
+    return since if since is not None and now - since > _UPLOAD_SECONDS else None
 
 
 def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
@@ -112,7 +127,7 @@ def _decide(test: GateHypotheses, before: Evidence, after: Evidence) -> Verdict:
         return Verdict.HARM
     if before.verdict is Verdict.SAFE:
         return Verdict.INCONCLUSIVE if _is_overturned(test, before, after) else Verdict.SAFE
-    is_proven = after.samples >= test.min_samples and after.e_safe * test.alpha_safe >= 1
+    is_proven = after.safe_samples >= test.min_samples and after.e_safe * test.alpha_safe >= 1
     is_withheld = test.detects_late_harm and after.e_harm > SUSPICIOUS_E
     is_safe = is_proven and not is_withheld and not is_mismatch(after.labels)
     return Verdict.SAFE if is_safe else Verdict.INCONCLUSIVE
@@ -135,13 +150,15 @@ def _is_overturned(test: GateHypotheses, before: Evidence, after: Evidence) -> b
     return after.samples >= after.paired.proven_samples and after.e_safe < 1
 
 
-def _set_concern(before: Evidence, after: Evidence, found: Concern | None) -> Evidence:
+def _set_concern(
+    before: Evidence, after: Evidence, found: Concern | None, *, may_withdraw: bool
+) -> Evidence:
     paired = after.paired
     assert paired
     if after.verdict is Verdict.SAFE and before.verdict is not Verdict.SAFE:
         paired = replace(paired, proven_samples=after.samples)
     is_withdrawn = before.verdict is Verdict.SAFE or paired.concern is Concern.WITHDRAWN
-    if is_withdrawn and found in {None, Concern.SUSPECTED}:
+    if may_withdraw and is_withdrawn and found in {None, Concern.SUSPECTED}:
         found = Concern.WITHDRAWN
     concern = found if after.verdict is Verdict.INCONCLUSIVE else None
     return replace(after, paired=replace(paired, concern=concern))

@@ -14,7 +14,7 @@ from sluice_operator.rollout.concerns import (
     find_open_gates,
     format_concerns,
 )
-from sluice_operator.rollout.gates import find_awaited_gates
+from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
@@ -56,7 +56,10 @@ def _find_pausing(spec: Spec, status: Status, seen: Observation) -> Concerns:
     if set(concerns.values()) != {Concern.TOTAL_MOVED} or status.pause or not status.mirror:
         return concerns
     analysis = spec.strategy.plan[status.step].analysis if awaited else None
-    is_early = analysis is not None and status.time_in_step(seen.now) < analysis.min_duration
+    spent = status.time_in_step(seen.now)
+    if analysis is None or spent >= find_time_limit(spec, analysis):
+        return concerns
+    is_early = spent < analysis.min_duration
     return {} if is_early or set(find_open_gates(spec, status)) - concerns.keys() else concerns
 
 
