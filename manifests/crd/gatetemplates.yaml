@@ -85,9 +85,18 @@ spec:
                       - Counters
                       - RejectionRate
                       - FeatureSkew
+                      - Detection
+                      - Cost
+                      - ClassRecall
+                      - BrierScore
+                      - LogLoss
+                      - Ranking
+                      - MeanSquaredError
+                      - PredictedTotal
                     comparison:
                       description: 'What the candidate is compared with. Default: Relative. FeatureDrift,
-                        FeatureSkew and SampleRatio are always Absolute.'
+                        FeatureSkew and SampleRatio are always Absolute. The metrics from Detection to
+                        PredictedTotal are always Paired.'
                       type: string
                       enum:
                       - Relative
@@ -113,8 +122,9 @@ spec:
                       - rule: duration(self) <= duration('8760h')
                         message: the duration is longer than a year; use at most 8760h
                     labels:
-                      description: 'Accuracy and MeanAbsoluteError on split traffic, and LabelCoverage:
-                        how long to wait for labels.'
+                      description: How long to wait for labels. Required for Accuracy and MeanAbsoluteError
+                        on split traffic, and for LabelCoverage. Optional for Paired gates on labels,
+                        which default to the `labels` of the first Paired gate that has them.
                       type: object
                       required:
                       - maturity
@@ -131,8 +141,8 @@ spec:
                             message: the duration is longer than a year; use at most 8760h
                         minCoverage:
                           description: Minimum share of each revision's mature predictions that must have
-                            a label. Below it, the gate has no data. LabelCoverage measures this share
-                            and ignores the limit.
+                            a label. Below it, the gate has no data. LabelCoverage and Paired gates ignore
+                            the limit.
                           type: string
                           default: '0.8'
                           maxLength: 12
@@ -141,6 +151,45 @@ spec:
                           - rule: double(self) <= 1.0
                             message: the share of labelled predictions must be at most 1; use a value
                               such as '0.8'
+                        default:
+                          description: 'Paired: the label of a mature prediction that has none, for example
+                            "0" if only fraud is reported. A label that arrives later replaces it.'
+                          type: string
+                          maxLength: 512
+                          minLength: 1
+                        assumeRandom:
+                          description: 'Paired: treat the labelled rows as a random sample, even if they
+                            measurably are not. The verdict then says nothing about the other rows.'
+                          type: boolean
+                    positive:
+                      description: 'Detection and Cost: the class of interest. Default: that of the model''s
+                        objective. Accuracy on split traffic: count only the labels of this class, which
+                        measures its recall.'
+                      type: string
+                      maxLength: 512
+                      minLength: 1
+                    costs:
+                      description: 'Cost: the costs of the two kinds of error.'
+                      type: object
+                      required:
+                      - falsePositive
+                      - falseNegative
+                      properties:
+                        falsePositive:
+                          description: The cost of predicting the class of interest for a row of another
+                            class.
+                          type: string
+                          maxLength: 17
+                          pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                        falseNegative:
+                          description: The cost of missing a row of the class of interest.
+                          type: string
+                          maxLength: 17
+                          pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                      x-kubernetes-validations:
+                      - rule: double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0
+                        message: 'both costs must be greater than 0; use values such as {falsePositive:
+                          ''1'', falseNegative: ''20''}'
                     kpi:
                       description: 'BusinessKPI: the business metric.'
                       type: object
@@ -213,13 +262,15 @@ spec:
                       - Number
                       - Confidence
                     error:
-                      description: 'MeanAbsoluteError: how errors are measured.'
+                      description: 'MeanAbsoluteError and MeanSquaredError: how errors are measured.'
                       type: object
                       properties:
                         highest:
                           description: Larger errors are clipped to this value, in the unit of the target
                             column. The test then needs no assumption about errors, and outliers cannot
-                            dominate.
+                            dominate. MeanSquaredError instead clips each label to this distance from
+                            the nearer prediction, and defaults to the 99th percentile of stable's hold-out
+                            errors.
                           type: string
                           maxLength: 17
                           pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
@@ -230,12 +281,13 @@ spec:
                           - Share
                           - Target
                     by:
-                      description: 'Paired and Relative Accuracy and MeanAbsoluteError: columns whose
-                        segments are also judged separately. Each is a model input, or one of the project''s
-                        `slices` or `protected` columns. The gate is never Safe while one of them cannot
-                        be judged. Default: the candidate''s `slices` and `protected` columns, which delay
-                        Safe until the step''s `maxDuration` at most. `[]` turns segments off. All gates
-                        together can name 10 columns.'
+                      description: 'Paired and Relative Accuracy and MeanAbsoluteError, Detection, Cost,
+                        BrierScore, LogLoss and MeanSquaredError: columns whose segments are also judged
+                        separately. Each is a model input, or one of the project''s `slices` or `protected`
+                        columns. The gate is never Safe while one of them cannot be judged. Default: the
+                        candidate''s `slices` and `protected` columns, which delay Safe until the step''s
+                        `maxDuration` at most. `[]` turns segments off. All gates together can name 10
+                        columns.'
                       type: array
                       items:
                         type: string
@@ -253,7 +305,10 @@ spec:
                         (default 0.02) or an increase in mean error (0.05 of stable''s), where 0 requires
                         proof that the candidate is better. For PredictionShift it is the share of differing
                         predictions (0.05). RejectionRate: the share of requests that the candidate rejects
-                        in addition to stable''s (0.04).'
+                        in addition to stable''s (0.04). Detection (0.1) and ClassRecall (0.5): the share
+                        of stable''s recall that is lost. Ranking: a loss of ROC AUC (0.02). Cost, BrierScore,
+                        LogLoss and MeanSquaredError (0.05), and PredictedTotal (0.1): a share of stable''s
+                        value.'
                       type: string
                       maxLength: 17
                       pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
@@ -262,7 +317,8 @@ spec:
                         and at most `margin`. Without it, any proven difference is harm, however small.
                         Available for Paired Accuracy and MeanAbsoluteError, and for Relative ErrorRate,
                         Accuracy, MeanAbsoluteError, Counters, RejectionRate and LatencyExceedance with
-                        a `threshold`.
+                        a `threshold`. Metrics that are always Paired accept it too, and default to half
+                        of the margin.
                       type: string
                       maxLength: 17
                       pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
@@ -294,11 +350,22 @@ spec:
                       type: integer
                       maximum: 10000
                       minimum: 1
+                    confirmBursts:
+                      description: 'RejectionRate, and Absolute gates that accept `maxBurst`: whether
+                        the promotion also needs a proof, over the whole attempt, that holds for bursts
+                        of that size. Default: true.'
+                      type: boolean
                     detectLateHarm:
                       description: 'Whether half of `alpha` is reserved for harm that begins during the
-                        rollout. Default: true. Available for the metrics of `maxBurst`, and for Accuracy,
-                        MeanAbsoluteError, BusinessKPI and FeatureSkew.'
+                        rollout. Default: true. Available for the metrics of `maxBurst`, for those of
+                        `by`, and for BusinessKPI and FeatureSkew.'
                       type: boolean
+                    onHarm:
+                      description: 'Action when the gate proves harm. Default: Rollback.'
+                      type: string
+                      enum:
+                      - Rollback
+                      - Pause
                     onNoData:
                       description: Action when the gate has no data for `noDataLimit`. Missing data is
                         never a verdict.
@@ -310,108 +377,167 @@ spec:
                       - Rollback
                   x-kubernetes-validations:
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
-                      ? self.metric in [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
-                      ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate'']
-                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' ? self.metric in
-                      [''Accuracy'', ''Counters'', ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'',
-                      ''MeanAbsoluteError'', ''SampleRatio''] : self.metric in [''Accuracy'', ''MeanAbsoluteError'',
-                      ''PredictionShift'']'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Relative'' ? self.metric in [''Accuracy'',
+                      ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'', ''LatencyExceedance'',
+                      ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate''] : (has(self.comparison)
+                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
+                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired''
+                      : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'', ''ErrorRate'',
+                      ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'', ''MeanAbsoluteError'',
+                      ''SampleRatio''] : self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'',
+                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                      ''PredictedTotal'', ''PredictionShift'', ''Ranking'']'
                     message: 'comparison: not supported for this metric; remove it to use the default,
                       or see the table of metrics in the ModelDeployment documentation'
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute''
-                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
-                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired'' &&
-                      self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || (has(self.margin)
-                      ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate''])'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric in [''FeatureDrift'',
+                      ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison) ? self.comparison
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
+                      == ''Paired'' && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'')
+                      || (has(self.margin) ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'',
+                      ''RejectionRate''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
-                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
-                      || !has(self.margin) || double(self.margin) > 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric != ''RejectionRate'')
+                      || self.metric in [''FeatureDrift'', ''SampleRatio'']) || !has(self.margin) || double(self.margin)
+                      > 1.0'
                     message: 'margin: must be a ratio above 1 for this gate; use a value such as ''1.5'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute''
-                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
-                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired'' &&
-                      self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || !has(self.margin)
-                      || double(self.margin) < 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric in [''FeatureDrift'',
+                      ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison) ? self.comparison
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
+                      == ''Paired'' && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'')
+                      || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be a rate between 0 and 1 for this gate; use a value such as
                       ''0.01'''
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'' ||
-                      self.metric != ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') != ''Paired'' || self.metric != ''Accuracy''
+                      || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be an accuracy loss below 1 for a Paired gate; use a value
                       such as ''0.02'''
+                  - rule: '!(self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking'']) || !has(self.margin)
+                      || double(self.margin) < 1.0'
+                    message: 'margin: must be a share below 1 for this metric; use a value such as ''0.05'''
                   - rule: '!(self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
-                      && self.error.marginUnit == ''Target''))) || (has(self.margin) && double(self.margin)
-                      > 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
+                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
+                      == ''Target''))) || (has(self.margin) && double(self.margin) > 0.0)'
                     message: 'margin: missing or 0; set the acceptable mean error in the unit of the target
                       column, for example ''2.5'''
                   - rule: '!has(self.tolerance) || ((has(self.comparison) ? self.comparison : self.metric
-                      in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'')
-                      == ''Paired'' ? self.metric in [''Accuracy'', ''MeanAbsoluteError''] : (has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'',
-                      ''Counters'', ''ErrorRate'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''RejectionRate'']
-                      && (self.metric != ''LatencyExceedance'' || has(self.threshold)))'
+                      in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'') == ''Paired'' ? self.metric
+                      in [''Accuracy'', ''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanAbsoluteError'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] :
+                      (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
+                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
+                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'',
+                      ''BrierScore'', ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''LatencyExceedance'',
+                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''RejectionRate''] &&
+                      (self.metric != ''LatencyExceedance'' || has(self.threshold)))'
                     message: 'tolerance: not supported for this metric and comparison, or for LatencyExceedance
                       without a threshold; remove it'
                   - rule: '!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)
                       && (!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
-                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
-                      || double(self.tolerance) >= 1.0))'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric != ''RejectionRate'')
+                      || self.metric in [''FeatureDrift'', ''SampleRatio'']) || double(self.tolerance)
+                      >= 1.0))'
                     message: 'tolerance: requires an explicit margin, must not exceed it, and must be
                       at least 1 if it is a ratio; correct it, or remove it'
                   - rule: '!has(self.maxBurst) || self.metric in [''Counters'', ''ErrorRate'', ''LatencyExceedance'',
                       ''RejectionRate'']'
                     message: 'maxBurst: not supported for this metric; remove it'
-                  - rule: '!has(self.detectLateHarm) || self.metric in [''Accuracy'', ''BusinessKPI'',
-                      ''Counters'', ''ErrorRate'', ''FeatureSkew'', ''LatencyExceedance'', ''MeanAbsoluteError'',
+                  - rule: '!has(self.confirmBursts) || self.metric in [''Counters'', ''ErrorRate'', ''LatencyExceedance'',
+                      ''RejectionRate'']'
+                    message: 'confirmBursts: not supported for this metric; remove it'
+                  - rule: '!has(self.detectLateHarm) || self.metric in [''Accuracy'', ''BrierScore'',
+                      ''BusinessKPI'', ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''FeatureSkew'',
+                      ''LatencyExceedance'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
                       ''RejectionRate'']'
                     message: 'detectLateHarm: not supported for this metric; remove it'
-                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
+                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''BrierScore'',
+                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'']
                       && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'')) || has(self.labels)'
+                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
+                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') != ''Paired'')) || has(self.labels)'
                     message: 'labels: missing; set how long to wait for labels, for example {maturity:
                       24h}'
-                  - rule: '(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'')) || !has(self.labels)'
-                    message: 'labels: only LabelCoverage, and Accuracy and MeanAbsoluteError gates that
-                      are not Paired, use this field; remove it'
+                  - rule: self.metric in ['Accuracy', 'BrierScore', 'ClassRecall', 'Cost', 'Detection',
+                      'LabelCoverage', 'LogLoss', 'MeanAbsoluteError', 'MeanSquaredError', 'PredictedTotal',
+                      'Ranking'] || !has(self.labels)
+                    message: 'labels: this metric does not use labels; remove it'
+                  - rule: '!has(self.labels) || (has(self.comparison) ? self.comparison == ''Paired''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking'']) || !(has(self.labels.default)
+                      || has(self.labels.assumeRandom))'
+                    message: 'labels: only Paired gates support default and assumeRandom; remove them'
+                  - rule: '!has(self.positive) || self.metric in [''Cost'', ''Detection''] || (self.metric
+                      == ''Accuracy'' && !(has(self.comparison) ? self.comparison == ''Paired'' : self.metric
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PredictedTotal'', ''Ranking'']) && (!has(self.by) || self.by.size() == 0))'
+                    message: 'positive: only supported for Detection, Cost, and Accuracy on split traffic
+                      without `by`; remove it'
+                  - rule: self.metric != 'Cost' || has(self.costs)
+                    message: 'costs: missing; Cost requires it, for example {falsePositive: ''1'', falseNegative:
+                      ''20''}'
+                  - rule: self.metric == 'Cost' || !has(self.costs)
+                    message: 'costs: only supported for Cost; remove it, or change the metric'
                   - rule: self.metric != 'BusinessKPI' || has(self.kpi)
                     message: 'kpi: missing; BusinessKPI requires it, for example {name: purchase, maturity:
                       24h}'
                   - rule: self.metric == 'BusinessKPI' || !has(self.kpi)
                     message: 'kpi: only supported for BusinessKPI; remove it, or change the metric'
-                  - rule: self.metric == 'MeanAbsoluteError' || !has(self.error)
-                    message: 'error: only supported for MeanAbsoluteError; remove it, or change the metric'
+                  - rule: self.metric == 'MeanAbsoluteError' || !has(self.error) || (self.metric == 'MeanSquaredError'
+                      && !has(self.error.marginUnit))
+                    message: 'error: only supported for MeanAbsoluteError, and without marginUnit for
+                      MeanSquaredError; remove it, or change the metric'
                   - rule: '!has(self.error) || !has(self.error.highest) || double(self.error.highest)
                       > ((self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
-                      && self.error.marginUnit == ''Target''))) && has(self.margin) ? double(self.margin)
-                      : 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
+                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
+                      == ''Target''))) && has(self.margin) ? double(self.margin) : 0.0)'
                     message: 'error.highest: must be greater than 0, and than a margin in the same unit;
                       raise it, or remove it'
                   - rule: '!(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit ==
                       ''Target'') || (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Relative'''
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'',
+                      ''Ranking''] ? ''Paired'' : ''Relative'') != ''Relative'''
                     message: 'error.marginUnit: the margin of a Relative gate is a ratio and has no unit;
                       remove it, or set comparison: Paired'
-                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''MeanAbsoluteError''] && (has(self.comparison)
+                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''BrierScore'', ''Cost'', ''Detection'',
+                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError''] && (has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') != ''Absolute'')'
-                    message: 'by: segments are only supported for Paired and Relative Accuracy and MeanAbsoluteError;
-                      remove it'
+                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired''
+                      : ''Relative'') != ''Absolute'')'
+                    message: 'by: segments are only supported for Paired and Relative Accuracy, BrierScore,
+                      Cost, Detection, LogLoss, MeanAbsoluteError and MeanSquaredError; remove it'
                   - rule: self.metric != 'Counters' || has(self.counters)
                     message: 'counters: missing; Counters requires it, for example {bad: failures_total,
                       total: attempts_total}'
@@ -420,12 +546,16 @@ spec:
                       metric'
                   - rule: '!has(self.answer) || (self.metric == ''PredictionShift'' && (has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') == ''Relative'')'
+                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired''
+                      : ''Relative'') == ''Relative'')'
                     message: 'answer: only supported for PredictionShift with comparison Relative; remove
                       it, or change the metric and comparison'
                   - rule: 'self.metric != ''LatencyExceedance'' || (has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') != ''Absolute'' || has(self.threshold)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
+                      != ''Absolute'' || has(self.threshold)'
                     message: 'threshold: missing; set the latency above which an Absolute gate counts
                       a response as slow, for example 250ms'
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)
@@ -449,8 +579,9 @@ spec:
                 x-kubernetes-list-type: map
             x-kubernetes-validations:
             - rule: 'self.gates.filter(g, (has(g.role) ? g.role : g.metric == ''FeatureDrift'' ? ''Observe''
-                : ''Guardrail'') == ''Guardrail'').map(g, (has(g.alpha) ? double(g.alpha) : g.metric ==
-                ''SampleRatio'' ? 0.001 : 0.01)).sum() <= 0.050000001'
+                : ''Guardrail'') == ''Guardrail'' && !(has(g.onHarm) && g.onHarm == ''Pause'')).map(g,
+                (has(g.alpha) ? double(g.alpha) : g.metric == ''SampleRatio'' ? 0.001 : 0.01)).sum() <=
+                0.050000001'
               message: 'gates: the alphas of all Guardrail gates sum to more than 0.05, the limit on the
                 false rollback probability; lower them, or set role: Observe on some gates'
             - rule: self.gates.filter(g, g.metric == 'FeatureDrift').size() <= 2

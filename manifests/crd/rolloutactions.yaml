@@ -98,6 +98,7 @@ spec:
                 - Abort
                 - Retry
                 - Undo
+                - Accept
               by:
                 description: The user's name, as authenticated by the API server.
                 type: string

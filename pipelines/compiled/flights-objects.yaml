@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-eae0418297b1
+  name: train-flights-late-2265f32faac1
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-eae0418297b1
+  displayName: train-flights-late-2265f32faac1
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -950,10 +950,10 @@ spec:
               \        \"report\": report.path,\n        \"verdict\": verdict.path,\n    }\n    facts\
               \ = read_metadata(model)\n    digest, interval = facts[\"training_digest\"], facts.get(\"\
               interval\")\n    search, selection = facts.get(\"search\"), facts.get(\"selection\")\n \
-              \   found = evaluate_plain(\n        paths, demands, digest, champion, title, interval,\
-              \ search, selection, base\n    )\n    show_metrics(found, metrics)\n    show_plots(found,\
-              \ classification)\n    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
-              \n"
+              \   tuned = facts.get(\"threshold\")\n    found = evaluate_plain(\n        paths, demands,\
+              \ digest, champion, title, interval, search, selection, base, tuned\n    )\n    show_metrics(found,\
+              \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
+              \    return bool(found.accepted)\n\n"
             env:
             - name: HOME
               value: /tmp
@@ -1113,8 +1113,9 @@ spec:
               : int(counts[\"rows\"]),\n            \"quarantined\": {name: int(n) for name, n in counts[\"\
               reasons\"].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"]),\n\
               \        }\n    facts = read_metadata(model)\n    warnings, chosen = facts[\"warnings\"\
-              ], facts.get(\"estimator\")\n    package.metadata.update(package_plain(paths, project, origin,\
-              \ warnings, chosen))\n    return str(package.metadata[\"digest\"])\n\n"
+              ], facts.get(\"estimator\")\n    tuned = facts.get(\"threshold\")\n    package.metadata.update(package_plain(paths,\
+              \ project, origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"digest\"\
+              ])\n\n"
             env:
             - name: HOME
               value: /tmp

@@ -942,11 +942,11 @@ deploymentSpec:
           \        \"report\": report.path,\n        \"verdict\": verdict.path,\n\
           \    }\n    facts = read_metadata(model)\n    digest, interval = facts[\"\
           training_digest\"], facts.get(\"interval\")\n    search, selection = facts.get(\"\
-          search\"), facts.get(\"selection\")\n    found = evaluate_plain(\n     \
-          \   paths, demands, digest, champion, title, interval, search, selection,\
-          \ base\n    )\n    show_metrics(found, metrics)\n    show_plots(found, classification)\n\
-          \    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
-          \n"
+          search\"), facts.get(\"selection\")\n    tuned = facts.get(\"threshold\"\
+          )\n    found = evaluate_plain(\n        paths, demands, digest, champion,\
+          \ title, interval, search, selection, base, tuned\n    )\n    show_metrics(found,\
+          \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
+          \    return bool(found.accepted)\n\n"
         env:
         - name: HOME
           value: /tmp
@@ -1113,8 +1113,9 @@ deploymentSpec:
           \            \"quarantined\": {name: int(n) for name, n in counts[\"reasons\"\
           ].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"\
           ]),\n        }\n    facts = read_metadata(model)\n    warnings, chosen =\
-          \ facts[\"warnings\"], facts.get(\"estimator\")\n    package.metadata.update(package_plain(paths,\
-          \ project, origin, warnings, chosen))\n    return str(package.metadata[\"\
+          \ facts[\"warnings\"], facts.get(\"estimator\")\n    tuned = facts.get(\"\
+          threshold\")\n    package.metadata.update(package_plain(paths, project,\
+          \ origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"\
           digest\"])\n\n"
         env:
         - name: HOME

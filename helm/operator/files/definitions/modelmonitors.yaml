@@ -257,7 +257,8 @@ spec:
                 type: object
                 properties:
                   name:
-                    description: '`accuracy`, `mae`, or the name of a business metric.'
+                    description: '`accuracy`, `mae`, a measure such as `recall:CLASS`, or the name of
+                      a business metric.'
                     type: string
                     maxLength: 128
                   expected:
@@ -327,6 +328,87 @@ spec:
                     description: Why the estimate is missing or unreliable.
                     type: string
                     maxLength: 512
+              measures:
+                description: 'The measures of the model''s objective: recall, precision, calibration or
+                  the total.'
+                type: array
+                items:
+                  description: Accuracy, error or a business metric over time.
+                  type: object
+                  properties:
+                    name:
+                      description: '`accuracy`, `mae`, a measure such as `recall:CLASS`, or the name of
+                        a business metric.'
+                      type: string
+                      maxLength: 128
+                    expected:
+                      description: The value on the hold-out set, or the usual value of a business metric.
+                      type: number
+                    measured:
+                      description: Values from delayed labels or events, one per window, newest last.
+                      type: array
+                      items:
+                        description: A value with its 90% interval.
+                        type: object
+                        properties:
+                          at:
+                            description: End of the measured period.
+                            type: string
+                            format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
+                            type: string
+                            format: date-time
+                          rows:
+                            description: Number of rows measured.
+                            type: integer
+                            minimum: 0
+                          value:
+                            description: The measured value.
+                            type: number
+                          lower:
+                            description: Lower bound of the interval.
+                            type: number
+                          upper:
+                            description: Upper bound of the interval.
+                            type: number
+                      maxItems: 48
+                    estimated:
+                      description: Estimates from predictions alone, newest last.
+                      type: array
+                      items:
+                        description: A value with its 90% interval.
+                        type: object
+                        properties:
+                          at:
+                            description: End of the measured period.
+                            type: string
+                            format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
+                            type: string
+                            format: date-time
+                          rows:
+                            description: Number of rows measured.
+                            type: integer
+                            minimum: 0
+                          value:
+                            description: The measured value.
+                            type: number
+                          lower:
+                            description: Lower bound of the interval.
+                            type: number
+                          upper:
+                            description: Upper bound of the interval.
+                            type: number
+                      maxItems: 48
+                    message:
+                      description: Why the estimate is missing or unreliable.
+                      type: string
+                      maxLength: 512
+                maxItems: 4
               segments:
                 description: Performance by segment, the most urgent first.
                 type: array
@@ -376,7 +458,8 @@ spec:
                   type: object
                   properties:
                     name:
-                      description: '`accuracy`, `mae`, or the name of a business metric.'
+                      description: '`accuracy`, `mae`, a measure such as `recall:CLASS`, or the name of
+                        a business metric.'
                       type: string
                       maxLength: 128
                     expected:

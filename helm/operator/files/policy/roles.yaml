@@ -96,6 +96,7 @@ rules:
   - modeldeployments
   verbs:
   - abort
+  - accept
   - pause
   - promote
   - promotefull

@@ -148,8 +148,9 @@ def _format_summary(
     if counts["corrected"]:
         abort, retry = (format_hint(target, "rollout", verb) for verb in ("abort", "retry"))
         parts.append(
-            f"{counts['corrected']} corrected (the monitor and any gate that already counted the"
-            f" earlier label keep using it; to judge a rollout again, run {abort} and {retry})"
+            f"{counts['corrected']} corrected (Paired gates count the correction, but Harm is"
+            " final; the monitor and other gates that already counted the earlier label keep using"
+            f" it; to judge a rollout again, run {abort} and {retry})"
         )
     if counts["erased"]:
         parts.append(f"{counts['erased']} ignored for erased requests")
