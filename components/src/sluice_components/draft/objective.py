@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass
 
+from sluice_ledger.label_parser import TRUE
 from sluice_package.objective import (
     RARE_SHARE,
     Goal,
@@ -19,7 +20,6 @@ from sluice_components.objective import (
     require_fit,
 )
 from sluice_components.project.config import StatedObjective, as_parameter
-from sluice_components.table.convert import TRUE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

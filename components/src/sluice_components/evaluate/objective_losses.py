@@ -49,6 +49,8 @@ def find_losses(
             yield from _compare_totals(new, old) if objective.has_total else ()
         case Predictions() as new, Predictions() as old:
             yield from _compare_classifiers(objective, new, old, is_changed=is_changed)
+        case _:
+            return
 
 
 def find_lost_classes(champion: ModelPackage, classes: Container[str]) -> Iterator[Loss]:

@@ -157,7 +157,7 @@ def _import(
     profile = build_profile(contract, rows, found.expected, hidden)
     objective = build_objective(model, contract, profile, rows, request.objective)
     write_atomically(to / OBJECTIVE, objective.model_dump_json().encode())
-    predicted = map(class_text, found.expected.predictions)
+    predicted = set(map(class_text, found.expected.predictions))
     if objective.goal is Goal.DETECT and objective.positive not in predicted:
         notes.append(
             f"the model never predicts the class {objective.positive!r} on the sample; lower its "
