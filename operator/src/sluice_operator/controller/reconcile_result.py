@@ -28,6 +28,7 @@ from sluice_operator.controller.state import (
 from sluice_operator.controller.status import StatusView, format_time
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED
 from sluice_operator.rollout.rules.actions import format_superseded
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import Attempt, GateState, Status
@@ -174,6 +175,7 @@ def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
 def decision_to_dict(result: ReconcileResult) -> Plain:
     """Return the RolloutRun entry of a decision, including any RolloutAction and queries."""
     after, events = result.after, result.decision.events
+    events = tuple(one for one in events if one.reason in {OVERTURNED, RESTORED}) or events
     message = events[-1].message if events else after.message
     entry: Plain = {
         "at": format_time(result.seen.now),

@@ -15,7 +15,7 @@ from sluice_operator.rollout.status import FollowUp, Status
 
 PERIOD = timedelta(days=90)
 """How long labels count after a promotion, in addition to their maturity."""
-OVERTURNED = "VerdictOverturned"
+OVERTURNED, RESTORED = "VerdictOverturned", "VerdictRestored"
 _CHANGES_WITH_TIME = frozenset({LabelProblem.IMMATURE, LabelProblem.PROVISIONAL})
 
 
@@ -61,7 +61,7 @@ def update_follow_up(spec: Spec, status: Status, now: datetime) -> tuple[Status,
     if bool(concerns) == bool(before.overturned):
         return status, ()
     name, finding = status.stable.name, ""
-    message = Message("VerdictRestored", f"The labels support the promotion of {name} again")
+    message = Message(RESTORED, f"The labels support the promotion of {name} again")
     if concerns:
         found = format_concerns(status, concerns)
         finding = (
