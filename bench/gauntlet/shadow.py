@@ -8,7 +8,8 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_core.api.load import load
-from sluice_core.api.v1alpha1 import Comparison, Gate, Metric
+from sluice_core.api.metric import ERROR_METRICS
+from sluice_core.api.v1alpha1 import Gate, Metric
 from sluice_core.types import (
     Arm,
     ColumnCounts,
@@ -34,16 +35,21 @@ Floats = NDArray[np.float64]
 
 
 def read_gates(policy: Path) -> list[Gate]:
-    """Return the gates that judge predictions in a shadow, as the controller completes them."""
+    """Return the gates that judge predictions in a shadow, as the controller completes them.
+
+    The rows have only a wrong class or an absolute error, so a regression is judged on the latter.
+    `judge/matrix.py` simulates the other metrics.
+    """
     spec = load(policy).spec
     world = World()
     clients = replace(world.clients, builtin_metrics=frozenset(Metric))
     memory = Memory(status=Status(deployment=policy.stem))
     gates = reconcile(DesiredState(spec=spec), memory, clients).spec.gates
+    absolute = {"metric": Metric.MEAN_ABSOLUTE_ERROR}
     return [
-        gate
+        gate.model_copy(update=absolute) if gate.metric in ERROR_METRICS else gate
         for gate in gates
-        if gate.comparison is Comparison.PAIRED or gate.metric is Metric.REJECTION_RATE
+        if gate.metric in {Metric.ACCURACY, Metric.REJECTION_RATE, *ERROR_METRICS}
     ]
 
 

@@ -24,6 +24,7 @@ _DATATYPES: Final = {"b": "BOOL", "i": "INT64", "f": "FP64"}
 _CHECKS: Final = {
     "Accuracy": "quality",
     "MeanAbsoluteError": "quality",
+    "MeanSquaredError": "quality",
     "ErrorRate": "errors",
     "LatencyExceedance": "latency",
     "RejectionRate": "rejections",

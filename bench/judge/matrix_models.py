@@ -1,5 +1,6 @@
 """Public tables, the models that unedited drafts train on them, and faulty variants of those."""
 
+import pickle
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -83,8 +84,8 @@ def load_models(problem: Problem, seed: int) -> dict[str, Any]:
     file = SCRATCH / f"{problem.name}-{seed}.pickle"
     if not file.exists():
         SCRATCH.mkdir(parents=True, exist_ok=True)
-        pd.to_pickle(_train(problem, seed), file)
-    found: dict[str, Any] = pd.read_pickle(file)
+        file.write_bytes(pickle.dumps(_train(problem, seed)))
+    found: dict[str, Any] = pickle.loads(file.read_bytes())
     return found
 
 
