@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
-from sluice_core.types import Event, Window
+from sluice_core.types import Event, Observation, Window
 
 from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.message import Message
@@ -50,15 +50,17 @@ def find_contradictions(spec: Spec, status: Status) -> Concerns:
     )
 
 
-def update_follow_up(spec: Spec, status: Status, now: datetime) -> tuple[Status, tuple[Event, ...]]:
+def update_follow_up(
+    spec: Spec, status: Status, seen: Observation
+) -> tuple[Status, tuple[Event, ...]]:
     """Report when the gates no longer support the last promotion, or support it again."""
-    before = status.follow_up
+    before, now = status.follow_up, seen.now
     if before is None or status.stable is None:
         return status, ()
     if now > before.until:
         return status if before.overturned else replace(status, follow_up=None), ()
     concerns = find_contradictions(spec, status)
-    if bool(concerns) == bool(before.overturned):
+    if bool(concerns) == bool(before.overturned) or not (concerns or _is_current(status, seen)):
         return status, ()
     name, finding = status.stable.name, ""
     message = Message(RESTORED, f"The labels support the promotion of {name} again")
@@ -71,3 +73,10 @@ def update_follow_up(spec: Spec, status: Status, now: datetime) -> tuple[Status,
         message = Message(OVERTURNED, finding, detail=found)
     event = Event(at=now, reason=message.code, message=message, warning=bool(concerns))
     return replace(status, follow_up=replace(before, overturned=finding)), (event,)
+
+
+def _is_current(status: Status, seen: Observation) -> bool:
+    """Return whether the gates have all labels. A restart can leave older evidence, or none."""
+    is_read = not any(one.error or (one.tally and one.tally.is_partial) for one in seen.windows)
+    found = (state.evidence for state in status.gates.values())
+    return is_read and any(one.paired and one.samples for one in found)

@@ -58,7 +58,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
     status = release_default_columns(spec, _track_missing_metrics(spec, status, seen.now), seen.now)
-    status, events = update_follow_up(spec, status, seen.now)
+    status, events = update_follow_up(spec, status, seen)
     return RuleResult(
         status=status,
         events=(*_build_verdict_events(spec, before, status, seen.now), *events),

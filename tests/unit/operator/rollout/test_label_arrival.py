@@ -182,6 +182,12 @@ def test_a_finished_promotion_is_reported_as_overturned_until_a_user_acts(verb, 
     assert (rollout.status.stable == promoted.stable, rollout.status.follow_up) == (stays, None)
 
 
+def test_lost_evidence_does_not_restore_an_overturned_promotion():
+    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY).wait(3 * DAY)
+    rollout.memory.status = replace(rollout.status, gates={})
+    assert rollout.wait(DAY).status.follow_up.overturned
+
+
 def test_the_follow_up_ends_after_90_days():
     rollout = Rollout(binary(), ACCURACY, CLASSIFY)
     assert rollout.wait(89 * DAY).passes[-1].queries
