@@ -174,12 +174,16 @@ class LoadGenerator:
 
     def _submit_labels(self) -> None:
         """Submit the labels that are due in replay time. The next call retries a failure."""
-        due = [r for r in tuple(self._unlabelled) if r.known <= self.replay_time]
+        # Another thread appends meanwhile, and only the ends of a deque are safe to share.
+        waiting, now = (
+            [self._unlabelled.popleft() for _ in range(len(self._unlabelled))],
+            self.replay_time,
+        )
+        self._unlabelled.extend(r for r in waiting if r.known > now)
+        due = [r for r in waiting if r.known <= now]
         labels = [Label(request_id=r.id, row=0, label=r.label or "", at=time.time()) for r in due]
         try:
             self.labels += self.ledger.append_labels(labels)
         except LedgerError:
             self.label_errors += 1
-            return
-        for request in due:
-            self._unlabelled.remove(request)
+            self._unlabelled.extend(due)
