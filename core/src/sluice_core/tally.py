@@ -25,6 +25,8 @@ class ModelObjective:
     loss: str | None = None
     error_cap: float | None = None
     has_total: bool = False
+    minority: str | None = None
+    """The one of two classes that had fewer training rows, if that is known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +37,8 @@ class TallyQuery:
     """Whether the models predict numbers instead of classes."""
     is_multiclass: bool = False
     positive: str | None = None
+    only_positive_class: bool = False
+    """Whether a metric by class ignores the other classes."""
     costs: tuple[float, float] | None = None
     error_cap: float | None = None
     default_label: str | None = None

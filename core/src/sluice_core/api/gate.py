@@ -168,7 +168,7 @@ class Gate(ApiModel):
     """
     positive: ClassName | None = None
     """Detection and Cost: the class of interest. Default: that of the model's objective. Accuracy
-    on split traffic: count only the labels of this class, which measures its recall."""
+    on split traffic, and ClassRecall: judge only the recall of this class."""
     costs: ErrorCosts | None = None
     """Cost: the costs of the two kinds of error."""
     kpi: KeyFigure | None = None

@@ -165,8 +165,8 @@ spec:
                           type: boolean
                     positive:
                       description: 'Detection and Cost: the class of interest. Default: that of the model''s
-                        objective. Accuracy on split traffic: count only the labels of this class, which
-                        measures its recall.'
+                        objective. Accuracy on split traffic, and ClassRecall: judge only the recall of
+                        this class.'
                       type: string
                       maxLength: 512
                       minLength: 1
@@ -496,12 +496,13 @@ spec:
                       ''MeanSquaredError'', ''PredictedTotal'', ''Ranking'']) || !(has(self.labels.default)
                       || has(self.labels.assumeRandom))'
                     message: 'labels: only Paired gates support default and assumeRandom; remove them'
-                  - rule: '!has(self.positive) || self.metric in [''Cost'', ''Detection''] || (self.metric
-                      == ''Accuracy'' && !(has(self.comparison) ? self.comparison == ''Paired'' : self.metric
-                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
-                      ''PredictedTotal'', ''Ranking'']) && (!has(self.by) || self.by.size() == 0))'
-                    message: 'positive: only supported for Detection, Cost, and Accuracy on split traffic
-                      without `by`; remove it'
+                  - rule: '!has(self.positive) || self.metric in [''ClassRecall'', ''Cost'', ''Detection'']
+                      || (self.metric == ''Accuracy'' && !(has(self.comparison) ? self.comparison == ''Paired''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PredictedTotal'', ''Ranking'']) && (!has(self.by) || self.by.size()
+                      == 0))'
+                    message: 'positive: only supported for Detection, Cost, ClassRecall, and Accuracy
+                      on split traffic without `by`; remove it'
                   - rule: self.metric != 'Cost' || has(self.costs)
                     message: 'costs: missing; Cost requires it, for example {falsePositive: ''1'', falseNegative:
                       ''20''}'

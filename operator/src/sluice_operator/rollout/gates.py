@@ -227,6 +227,7 @@ def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
         is_numeric=known.goal == AMOUNT,
         is_multiclass=known.positive is None,
         positive=gate.positive or known.positive,
+        only_positive_class=gate.positive is not None,
         costs=_costs(gate),
         error_cap=_highest_error(gate) or cap,
         default_label=gate.labels.default if gate.labels else None,

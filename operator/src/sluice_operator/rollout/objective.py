@@ -1,6 +1,7 @@
 """Chooses the objective by which a candidate is judged. A candidate cannot change it alone."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from sluice_core.api.compatibility import Compatibility
 from sluice_core.tally import ModelObjective
@@ -40,7 +41,11 @@ def choose_objective(
     if chosen is None:
         return None
     has_probabilities = all(one.has_probabilities and one.positive for one in (old, new) if one)
-    return convert_objective(chosen.model_copy(update={"has_probabilities": has_probabilities}))
+    shares = {name: share for name, share in stable.classes.items() if share and chosen.positive}
+    minority = min(shares, key=shares.__getitem__, default=None)
+    return replace(
+        convert_objective(chosen), has_probabilities=has_probabilities, minority=minority
+    )
 
 
 def convert_objective(given: ObjectiveInterface) -> ModelObjective:

@@ -127,7 +127,8 @@ def _would_misjudge_canary(own: tuple[Gate, ...], status: Status | None) -> bool
 
 def _list_aspects(objective: ModelObjective) -> Iterator[Gate]:
     if objective.goal == CLASSIFY and not objective.costs:
-        yield _CLASSES
+        # Any model that finds more of the smaller of two classes loses recall of the larger one.
+        yield _CLASSES.model_copy(update={"positive": objective.minority})
     if objective.has_probabilities:
         yield from (_BRIER, _RANKING)
     if objective.has_probabilities and objective.goal != CLASSIFY:

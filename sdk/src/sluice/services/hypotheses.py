@@ -116,6 +116,7 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     some, relation = ("some", "above") if side == "more" else ("every", "below")
     of_class = "" if gate.positive is None else f" of the class {gate.positive!r}"
     classes = "some class" if side == "more" else "every class that stable regularly finds"
+    classes = classes if gate.positive is None else f"the class {gate.positive!r}"
     own: dict[tuple[Metric, Comparison | None], str] = {
         (Metric.DETECTION, None): f"loses {percent}% of stable's recall{of_class}",
         (Metric.CLASS_RECALL, None): (

@@ -143,6 +143,18 @@ def test_a_lost_rare_class_keeps_the_candidate_in_the_shadow(rare_rows, outcome)
     assert "class 'elk'" in rollout.status.message
 
 
+@pytest.mark.parametrize(("minority", "outcome"), [("1", "Healthy"), ("0", "TradeOff")])
+def test_of_two_classes_only_the_smaller_one_must_keep_its_recall(minority, outcome):
+    labels = np.tile(["1", "1", "1", "0"], 200)
+    pairs = build_pairs([np.full(800, "0"), np.full(800, "1")], labels)
+    shares = {"0": 0.8, "1": 0.8} | {minority: 0.2}
+    model = ModelInterface(
+        inputs=(), classes=shares, objective={"goal": "classify", "positive": "1"}
+    )
+    objective = compare_models(lambda _: model, spec(), "a", "b").objective
+    assert Rollout(pairs, ACCURACY, objective).outcome == outcome
+
+
 def test_the_first_labels_of_a_rare_class_overturn_nothing():
     labels = np.random.default_rng(1).choice(["ant", "bee", "cat"], 3_000)
     labels[-5:] = "elk"

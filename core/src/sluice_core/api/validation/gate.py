@@ -218,7 +218,7 @@ def _label_options_need_pairs(gate: Gate) -> str:
 
 def _positive_is_supported(gate: Gate) -> str:
     is_split = gate.metric is Metric.ACCURACY and gate.comparison is not Comparison.PAIRED
-    if gate.positive is None or gate.metric in {Metric.DETECTION, Metric.COST}:
+    if gate.positive is None or gate.metric in _WITH_POSITIVE:
         return ""
     return "" if is_split and not gate.by else f".{_POSITIVE}"
 
@@ -261,9 +261,10 @@ _counters_are_needed, _counters_are_not_needed = _only_for_metric(
 _COSTS = "{falsePositive: '1', falseNegative: '20'}"
 _costs_are_needed, _costs_are_not_needed = _only_for_metric(Metric.COST, "costs", _COSTS)
 _LABEL_OPTIONS = "labels: only Paired gates support default and assumeRandom; remove them"
+_WITH_POSITIVE = frozenset({Metric.DETECTION, Metric.COST, Metric.CLASS_RECALL})
 _POSITIVE = (
-    "positive: only supported for Detection, Cost, and Accuracy on split traffic without `by`;"
-    " remove it"
+    "positive: only supported for Detection, Cost, ClassRecall, and Accuracy on split traffic"
+    " without `by`; remove it"
 )
 _, _threshold_is_not_needed = _only_for_metric(Metric.LATENCY_EXCEEDANCE, "threshold", "250ms")
 
@@ -496,7 +497,8 @@ FIELD = (
     ),
     _build_rule(
         "positive-is-supported",
-        "!has(self.positive) || self.metric in ['Cost', 'Detection'] || (self.metric == 'Accuracy'"
+        f"!has(self.positive) || self.metric in {_cel_list(_WITH_POSITIVE)}"
+        " || (self.metric == 'Accuracy'"
         f" && !{cel_is_paired('self')} && (!has(self.by) || self.by.size() == 0))",
         _POSITIVE,
         _positive_is_supported,

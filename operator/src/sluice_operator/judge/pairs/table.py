@@ -135,7 +135,8 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
             (is_labelled, is_marked, is_marked & strata[FLAGGED_LEVEL])
         )
         if measure.by_class:
-            more = _sum_groups(labels, cohorts, np.vstack((losses[0], losses)))
+            names = np.where(is_marked, labels, "") if rows.query.only_positive_class else labels
+            more = _sum_groups(names, cohorts, np.vstack((losses[0], losses)))
             classes = _add_groups(classes, more, 1)
     is_correction = is_present(page.previous_labels) & is_kept
     sums[RECEIVED] = is_present(page.labels) & is_kept & ~is_correction
