@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_schema
 from sluice_core.api.load import parse
 from sluice_core.errors import SpecError
-from support.admission.corpus import CASES
+from support.admission.corpus import CASES, COST
 from support.admission.objects import (
     BEST,
     COUNTERS,
@@ -41,7 +41,7 @@ MODEL = {
     "secretName": "s3.credentials",
 }
 GATE = {"alpha": "0.01", "alphaSafe": "0.05", "minSamples": 200, "onNoData": "Pause"}
-BURSTS = {"maxBurst": 5, "detectLateHarm": True}
+BURSTS = {"maxBurst": 5, "detectLateHarm": True, "confirmBursts": True}
 CANARY = deployment(
     backend={"type": "SeldonV2", "isolation": "Shared", "server": "mlserver", "ingress": "Istio"},
     model=MODEL,
@@ -75,6 +75,12 @@ CANARY = deployment(
         SHIFT | {"role": "Observe", "answer": "Confidence"},
         MISSED_PAIRS
         | {"role": "Observe", "margin": "2.5", "error": {"marginUnit": "Target", "highest": "60"}},
+        COST
+        | {
+            "positive": "1",
+            "onHarm": "Pause",
+            "labels": LABELS | {"default": "0", "assumeRandom": True},
+        },
     ],
     gateTemplates=[{"name": "house", "kind": "GateTemplate"}],
     compatibility={"accept": ["input/visits"], "classes": [{"candidate": "yes", "stable": "1"}]},
