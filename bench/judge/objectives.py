@@ -204,7 +204,7 @@ def report_chains(given: Options) -> Iterator[dict[str, object]]:
 def main() -> int:
     """Run all cases."""
     given = options(__doc__, runs=1000, quick=20)
-    report, rng = Report(name="objectives", options=given), given.rng()
+    report, rng = Report(name="verdicts", options=given), given.rng()
     rows: list[dict[str, object]] = []
     claims: list[Claim] = []
     cases = (*list_rare_cases(rng), *list_score_cases(rng), *list_label_cases(rng))
