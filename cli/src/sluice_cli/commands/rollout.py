@@ -31,8 +31,8 @@ ExitCodeOption = Annotated[
     bool,
     typer.Option(
         "--exit-code",
-        help="exit with 0 if the desired model has all traffic, 2 if it was rolled back or is"
-        " unavailable, 3 if the outcome is still pending",
+        help="exit with 0 if the desired model has all traffic, 2 if it was rolled back, is"
+        " unavailable or late labels contradict its promotion, 3 if the outcome is still pending",
     ),
 ]
 

@@ -15,7 +15,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
 from sluice.services.home import open_home
-from sluice.services.rollout_view import RolloutView, build_view
+from sluice.services.rollout_view import RolloutView, build_view, describe_overturned
 from sluice.services.target import Target, format_hint
 
 if TYPE_CHECKING:
@@ -41,10 +41,14 @@ class Snapshot:
 
     @property
     def is_promoted(self) -> bool | None:
-        """Whether the desired model has all traffic, or None if the outcome is still pending."""
+        """Whether the desired model has all traffic, or None if the outcome is still pending.
+
+        A promotion that late labels contradict counts only after a user has accepted it.
+        """
         if not self.is_settled or self.view["phase"] == STOPPED or _lacks_version(self.view):
             return None
-        return bool(self.view["phase"] == "Healthy") and not is_rejected(self.view)
+        is_disputed = is_rejected(self.view) or describe_overturned(self.view)
+        return bool(self.view["phase"] == "Healthy") and not is_disputed
 
 
 def open_cluster(target: Target) -> tuple["KubernetesClient", Rollouts]:
