@@ -13,7 +13,7 @@ from support.admission.objects import ERRORS, SLO, deployment, template
 from support.cli import command_line
 from support.cli.printed import assert_error
 from support.messages import assert_message
-from support.models.packages import LOAN_CONTRACT, amount_package, loan_profile, write_model
+from support.models.packages import LOAN_CONTRACT, amount_package, loan_profile, loans, write_model
 
 BORROWING = deployment(gates=[], gateTemplates=[{"name": "house"}])
 
@@ -195,3 +195,13 @@ def test_the_forecast_uses_the_holdout_results(tmp_path):
     gate = plan_shadow(tmp_path, DETECTION, model={"uri": model.as_uri()})["gates"][0]
     assert_message(gate["forecast"]["basis"], "0.5%", "80%", "40%")
     assert gate["labelsNeeded"][0]["positives"] == round(0.005 * gate["labelsNeeded"][0]["labels"])
+
+
+def test_of_two_classes_the_plan_guards_the_recall_of_the_smaller_one(tmp_path):
+    model, target = tmp_path / "model", LOAN_CONTRACT.target
+    write_model(model, None)
+    seal(model, contract=LOAN_CONTRACT, profile=loan_profile(), lineage={}, metrics={}, card="")
+    plan = plan_shadow(tmp_path, SLO, model={"uri": model.as_uri()})
+    (gate,) = (one for one in plan["builtinGateDetails"] if one["name"] == "class-recall")
+    smaller = loans()[target].value_counts().idxmin()
+    assert f"in the class '{smaller}'" in gate["harmIf"]

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit
 
+from sluice_core.api.compatibility import Compatibility
 from sluice_core.tally import ModelObjective
 from sluice_core.text import hide_passwords
-from sluice_operator.rollout.model_interface import ObjectiveInterface
-from sluice_operator.rollout.objective import convert_objective
+from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.objective import choose_objective
 from sluice_operator.simulation.labels_needed import ClassResult, HoldoutFigures
 
 from sluice.services.error_messages import KNOWN_ERRORS
@@ -59,6 +60,7 @@ def _read_registered(uri: str, target: Target, workspace: Path) -> PlannedModel:
 
 def _describe(package: "ModelPackage") -> PlannedModel:
     from sluice_package.holdout import read_holdout_performance  # noqa: PLC0415 - slow to import
+    from sluice_package.interface import describe_interface  # noqa: PLC0415 - slow to import
     from sluice_package.objective import read_objective  # noqa: PLC0415 - slow to import
 
     objective, figures = read_objective(package), HoldoutFigures()
@@ -68,8 +70,11 @@ def _describe(package: "ModelPackage") -> PlannedModel:
             figures = _parse_classes(package.metrics, objective.positive)
     elif (holdout := read_holdout_performance(package)) and holdout.capped_loss:
         figures = HoldoutFigures(errors=(holdout.capped_loss, sqrt(holdout.variance)))
+    interface = ModelInterface.model_validate(
+        describe_interface(package.contract, package.profile, objective=objective)
+    )
     return PlannedModel(
-        objective=convert_objective(ObjectiveInterface.model_validate(objective.model_dump())),
+        objective=choose_objective(interface, interface, Compatibility()),
         purpose=objective.describe(),
         figures=figures,
     )
