@@ -25,6 +25,8 @@ from sluice_components.row_sample import RowSample
 NOT_MEASURED: Final = "\N{EN DASH}"
 """The placeholder for a missing value in tables."""
 Z95: Final = 1.959963984540054
+MAX_FLAG_FACTOR: Final = 2
+"""How far an automatic threshold may change its flag rate in order to match the champion's."""
 
 
 def _is_absent(value: object) -> bool:
@@ -336,12 +338,30 @@ class FeatureSelection(ReportModel):
         return tuple(one.column for one in self.columns if not one.kept)
 
 
+class ThresholdChoice(ReportModel):
+    """How one fit got its final threshold. `sluice verify` uses it instead of the champion."""
+
+    rows: str
+    """The digest of the fit's training rows."""
+    own: float
+    """The threshold from cross-validation."""
+    threshold: float
+    note: str = ""
+    """The explanation for reports."""
+
+
 class TunedThreshold(ReportModel):
     """The result of `target.threshold: auto` for one fit."""
 
     rule: OutputRule | None = None
     """The positive class and its threshold. None if the model has no probabilities."""
     warning: str = ""
+    bias: float = 1.0
+    """The flag rate on a fit's own training rows, as a multiple of that on new rows."""
+    alternatives: tuple[tuple[float, float], ...] = ()
+    """Thresholds, each with its flag rate as a multiple of that of the cross-validated one."""
+    choice: ThresholdChoice | None = None
+    """Set by the step `match-threshold`."""
 
 
 class Refit(ReportModel):
@@ -413,6 +433,10 @@ class Evaluation(ReportModel):
     """What the model is for. A package stores it in a separate file."""
     thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The report's curve for a binary classifier with probabilities. A package omits it."""
+    threshold_choices: tuple[ThresholdChoice, ...] = Field(
+        default=(), exclude_if=lambda value: not value
+    )
+    """The automatic threshold of the evaluated fit. A package adds that of the final fit."""
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -420,7 +444,8 @@ class Evaluation(ReportModel):
         refit = [self.refit.describe(may_be_sampled=bool(self.sample))] if self.refit else []
         sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
         goal = [f"The objective is to {self.objective.describe()}."] if self.objective else []
-        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *goal)
+        chosen = [one.note for one in self.threshold_choices[-1:]]
+        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *chosen, *goal)
 
     @property
     def accepted(self) -> bool:
