@@ -39,6 +39,8 @@ class Alarm(BaseModel):
     score: int
     since: float
     """The start of the stretch that shows the rise."""
+    is_collapse: bool = False
+    """Whether `CollapseTest` raised the alarm."""
 
 
 class AlarmState(BaseModel):

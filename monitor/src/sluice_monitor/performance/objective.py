@@ -13,6 +13,7 @@ from sluice_package.variation import DAY
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import MINOR_FACTOR, AlarmState, Comparison
 from sluice_monitor.performance.anchors import Anchors
+from sluice_monitor.performance.collapse import CollapseTest
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.history import History
 from sluice_monitor.performance.labels import MISSED_LABELS, TOO_FEW_LABELS, Gap, Sample
@@ -67,7 +68,7 @@ class ObjectiveCheck:
             return state
         alarms, confirmed = dict(state.alarms), dict(state.anchors.confirmed)
         for test in self._tests:
-            alarms[test.name] = test.comparison.update(alarms.get(test.name, AlarmState()))
+            alarms[test.name] = self._choose(test).update(alarms.get(test.name, AlarmState()))
         for test in self._own:
             if test.measure_change(test.sum_up(None, AlarmState())) <= test.margin:
                 confirmed[test.baseline.name] = test.baseline
@@ -121,6 +122,12 @@ class ObjectiveCheck:
 
     def _is_main(self, test: RatioTest) -> bool:
         return not test.anchor and self._goal is not Goal.CLASSIFY
+
+    def _choose(self, test: RatioTest) -> CollapseTest | Comparison:
+        if not self._is_main(test):
+            return test.comparison
+        labels, predicted = self.sample.measures, self.state.predicted
+        return CollapseTest(test=test, plan=self.plan, labels=labels, predicted=predicted)
 
     @cached_property
     def _overall(self) -> Comparison:

@@ -68,6 +68,11 @@ class RatioTest:
         return MIN_SUSPECT_ROWS if self.baseline.is_share else MIN_ROWS
 
     @cached_property
+    def expected(self) -> Floats:
+        """The size of the mean numerator that the baseline implies, by stretch and direction."""
+        return np.abs(list_bounds(self.baseline)[1] * compute_means(self.history)[:, [BELOW]])
+
+    @cached_property
     def comparison(self) -> Comparison:
         """Compare the numerators with the baseline's multiple of the denominators."""
         history, overall, baseline = self.history, self.overall, self.baseline
@@ -82,7 +87,7 @@ class RatioTest:
         return Comparison(
             history=history,
             excess=signs * apart,
-            margins=self.margin * np.abs(values) * scales,
+            margins=self.margin * self.expected,
             variances=squares - apart**2,
             expected_variances=baseline.variance,
             baseline_errors=self._allowances * scales / INTERVAL_ERRORS,
