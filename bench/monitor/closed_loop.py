@@ -82,6 +82,11 @@ class Laptop:
         """Wait until the objects of a kind have these values."""
         self.serve_until(stage, lambda: self.read(kind, field) == [*wanted])
 
+    def await_no_alarm(self, stage: str) -> None:
+        """Wait until the monitor has checked the inputs and found nothing."""
+        calm = (["Ok"], ["Unverified"])
+        self.serve_until(stage, lambda: self.read(MODEL_MONITOR, "state") in calm)
+
     def serve_until(self, stage: str, is_reached: Callable[[], object]) -> None:
         """Send requests and submit their labels until a condition holds."""
         began = time.monotonic()
@@ -114,7 +119,7 @@ def main() -> int:
     with ExitStack() as stack:
         laptop = Laptop(stack, given.seed)
         laptop.await_status("serving", MODEL_DEPLOYMENT, "phase", "Healthy")
-        laptop.await_status("watched", MODEL_MONITOR, "state", "Ok")
+        laptop.await_no_alarm("watched")
         claims = play_better_model(laptop)
         if not given.quick:
             claims |= play_worse_model(laptop)
@@ -148,7 +153,7 @@ def play_better_model(laptop: Laptop) -> dict[str, bool]:
 
 def play_worse_model(laptop: Laptop) -> dict[str, bool]:
     """Run the scenario with a worse model until some time after its rollback."""
-    laptop.await_status("watched again", MODEL_MONITOR, "state", "Ok")
+    laptop.await_no_alarm("watched again")
     first = len(laptop.stages)
     laptop.change_data(flights.MINUTES, clock_error=45)
     laptop.serve_until("alert", lambda: laptop.alerts.list_alerts("flights-2"))

@@ -46,6 +46,8 @@ class Assessment:
     segments: tuple[MonitoredSegment, ...] = ()
     kpis: tuple[FigureStatus, ...] = ()
     skew: tuple[SkewStatus, ...] = ()
+    has_labels: bool = False
+    """Whether any prediction of the revision has a label, even one that cannot be evaluated."""
 
     @property
     def verdicts(self) -> dict[Signal, tuple[bool | None, bool]]:
@@ -77,6 +79,7 @@ def assess_data(
         measures=performance.measures,
         segments=performance.segments,
         kpis=kpis,
+        has_labels=bool(len(state.performance.labels.history.rows)),
     )
 
 

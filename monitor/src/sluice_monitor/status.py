@@ -18,6 +18,7 @@ from sluice_monitor.state import MonitorState
 
 _WAITING: Final = frozenset({"TooFewRows", "WarmingUp", "NoReference", "NoRevision", "CatchingUp"})
 """Reasons that resolve without intervention."""
+_UNVERIFIED: Final = "No alarm, but prediction quality is not verified"
 _STATUS: Final[dict[bool | None, Literal["True", "False", "Unknown"]]] = {
     True: "True",
     False: "False",
@@ -78,6 +79,8 @@ def _sum_up(found: Assessment) -> tuple[str, str]:
     unknown = {one.signal: one for one in found.findings if one.alarm is None}
     if inputs := unknown.get(Signal.INPUT_DRIFT):
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
+    if found.has_labels and (decay := unknown.get(Signal.DECAY)):
+        return "Unverified", f"{_UNVERIFIED}. {decay.message}"
     message = _describe_ok(unknown)
     unproven = [name_segment(one) for one in found.segments if one.state == SegmentState.UNPROVEN]
     if unproven and Signal.DECAY not in unknown:
@@ -91,7 +94,7 @@ def _describe_ok(unknown: Mapping[Signal, Finding]) -> str:
     """Name the signals that were not checked, so that Ok claims nothing about them."""
     names = ", ".join(f"{signal} ({one.reason})" for signal, one in unknown.items())
     if Signal.DECAY in unknown:
-        return f"No alarm, but prediction quality is not verified. Not checked: {names}"
+        return f"{_UNVERIFIED}. Not checked: {names}"
     return f"No alarm. Not checked: {names}" if unknown else "No alarm"
 
 

@@ -108,6 +108,7 @@ def test_the_conclusion_names_the_input_and_its_effect(home, client, decay, effe
     [
         ({}, "good"),
         ({"conditions": []}, "unknown"),
+        ({"state": "Unverified"}, "unknown"),
         ({"state": "Waiting"}, "unknown"),
         ({"state": "Unknown"}, "unknown"),
         ({"state": "Suspected"}, "warn"),

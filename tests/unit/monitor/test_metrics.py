@@ -62,7 +62,7 @@ def scrape(source: Snapshot) -> dict[str, list]:
 @pytest.mark.slow
 def test_a_deployment_has_nine_series_at_most() -> None:
     found = scrape(Snapshot([build_watched(f"model{number}") for number in range(1000)]))
-    assert sum(map(len, found.values())) == 9 * 1000 + 7
+    assert sum(map(len, found.values())) == 9 * 1000 + 8
 
 
 def test_an_incident_carries_the_text_of_its_alert_on_one_line() -> None:

@@ -22,7 +22,7 @@ from typing_extensions import override
 from sluice_monitor.controller import Watched
 from sluice_monitor.server.settings import RUNBOOK
 
-STATES: Final = ("Ok", "Suspected", "Alarm", "Waiting", "Unknown")
+STATES: Final = ("Ok", "Unverified", "Suspected", "Alarm", "Waiting", "Unknown")
 FAMILIES: Final = {
     "leading": "1 while this replica holds the lease.",
     "last_pass_seconds": "When the last pass ended (Unix time); absent before the first.",
@@ -149,7 +149,7 @@ def _list_figures(watched: Watched) -> Iterator[Sample]:
     status = watched.status
     labels = {"namespace": watched.namespace, "deployment": watched.name}
     yield "rows", labels, status.rows
-    if status.state not in {"Ok", "Suspected", "Alarm"}:
+    if status.state not in {"Ok", "Unverified", "Suspected", "Alarm"}:
         return
     yield "alarms", labels, sum(one.status == "True" for one in status.conditions)
     yield "suspected", labels, sum(one.reason == NOT_PROVEN for one in status.conditions)

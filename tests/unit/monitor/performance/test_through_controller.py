@@ -53,11 +53,23 @@ def test_labels_and_events_open_an_incident_and_close_it(model, signal, fault):
     assert (model.status.performance.measured[-1].value, model.status.kpis[0].expected) == (0.9, 10)
 
 
-@pytest.mark.parametrize(("wrong", "state"), [(8, "Ok"), (40, "Suspected")])
+@pytest.mark.parametrize(("wrong", "state"), [(8, "Unverified"), (40, "Suspected")])
 def test_a_few_labels_that_are_mostly_wrong_are_suspected(model, wrong, state):
     serve(model, 1, wrong=wrong, labels=60)
     assert (model.status.state, model.incidents) == (state, [])
     assert model.condition("Decay").status == "Unknown"
+
+
+def test_the_state_is_plainly_ok_only_once_labels_verify_the_quality(model):
+    serve(model, 2, labels=0)
+    assert model.status.state == "Ok"
+    assert "quality is not verified" in model.status.message
+    serve(model, 1, wrong=6, labels=60)
+    assert model.status.state == "Unverified"
+    assert model.condition("Decay").message in model.status.message
+    serve(model, 2)
+    assert model.status.state == "Ok"
+    assert "quality is not verified" not in model.status.message
 
 
 @pytest.mark.slow

@@ -42,6 +42,7 @@ _EFFECTS: Final = {
     OK: ", but the labels so far do not prove that predictions are worse.",
 }
 _UNDECIDED: Final = {
+    "Unverified": "There is no alarm, but the labels do not verify prediction quality.",
     "Waiting": "There is not enough data to assess this model yet.",
     "Outdated": "These findings are out of date.",
     "Unwatched": "This deployment is not being monitored.",
@@ -70,7 +71,8 @@ def conclude(state: str, signals: Sequence[Row], inputs: Sequence[ColumnStatus])
     is_verified = states.get(Signal.DECAY) == OK
     tone = "good" if is_verified else "unknown"
     if harmless := _name_drifted(inputs, INFO):
-        return Conclusion(tone, f"{harmless}, with little or no effect on predictions.")
+        doubt = "" if is_verified else " Prediction quality is not verified."
+        return Conclusion(tone, f"{harmless}, with little or no effect on predictions.{doubt}")
     if is_verified:
         return Conclusion(tone, "No input has drifted, and no check has raised an alarm.")
     return Conclusion(tone, "No input has drifted, but prediction quality is not verified.")

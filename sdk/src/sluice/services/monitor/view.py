@@ -41,7 +41,7 @@ MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""
 REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0
 UNWATCHED, OUTDATED, UNKNOWN = "Unwatched", "Outdated", "Unknown"
-_URGENCY = {"Alarm": 0, "Suspected": 1, "Waiting": 3, "Ok": 4}
+_URGENCY = {"Alarm": 0, "Suspected": 1, "Unverified": 3, "Waiting": 4, "Ok": 5}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
