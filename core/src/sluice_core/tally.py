@@ -66,6 +66,8 @@ class Tally:
         default_factory=dict
     )
     """Sums by column and segment, or by class, in longer cohorts."""
+    users: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
+    """Sums by bucket of named users, instead of by cohort."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
     matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """See `TallyQuery` for both."""

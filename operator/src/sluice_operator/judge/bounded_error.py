@@ -86,7 +86,7 @@ class BoundedErrorTest(MixtureTest):
 
     def effect(self, test: GateHypotheses, evidence: Evidence) -> Effect:
         """Return the increase in mean error, or the mean itself for an Absolute gate."""
-        counts, highest = np.array([to_counts(evidence)]), test.highest
+        counts, highest = np.array([to_counts(evidence)]) / evidence.design_effect, test.highest
         assert highest is not None
 
         def log_e(gain: Gain) -> float:

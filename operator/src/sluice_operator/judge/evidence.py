@@ -155,6 +155,11 @@ class Evidence:
                     f"{name}: expected {POINTS} numbers in this version, but got {length}"
                 )
 
+    @property
+    def design_effect(self) -> float:
+        """How many labelled rows are worth one independent row."""
+        return self.paired.design_effect if self.paired else 1.0
+
     def to_json(self) -> dict[str, Any]:
         """Return JSON values that preserve floats exactly."""
         plain: dict[str, Any] = _ADAPTER.dump_python(self, mode="json")

@@ -53,3 +53,5 @@ class PairEvidence:
     """The candidate's estimated loss against stable, in the unit of the margin."""
     earlier_loss: float = 0.0
     """What the promotions that led to stable have lost, in the same unit."""
+    design_effect: float = 1.0
+    """How many labelled rows are worth one independent row, because they share their user."""

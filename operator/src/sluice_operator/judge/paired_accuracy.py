@@ -72,10 +72,10 @@ class PairedAccuracyTest(MixtureTest):
             return Effect()
         mean = (pairs.better - pairs.worse) / pairs.total
         mirrored = Pairs(worse=pairs.better, same=pairs.same, better=pairs.worse)
-        hi = _lower(mirrored, test.alpha_harm, -mean)
+        hi = _lower(mirrored, test.alpha_harm, -mean, evidence.design_effect)
         return Effect(
             est=mean,
-            lo=_lower(pairs, test.alpha_safe, mean),
+            lo=_lower(pairs, test.alpha_safe, mean, evidence.design_effect),
             hi=None if hi is None else -hi,
         )
 
@@ -124,12 +124,12 @@ def add_pairs(one: Pairs, more: Pairs) -> Pairs:
     )
 
 
-def _lower(pairs: Pairs, alpha: float, mean: float) -> float | None:
+def _lower(pairs: Pairs, alpha: float, mean: float, design_effect: float) -> float | None:
     """Return the largest mean that is rejected as too low."""
 
     def rejected(means: FloatArray) -> BoolArray:
         def column(count: int) -> FloatArray:
-            return np.full_like(means, count)
+            return np.full_like(means, count / design_effect)
 
         losses, draws, gains = map(column, (pairs.worse, pairs.same, pairs.better))
         return exceeds_threshold(

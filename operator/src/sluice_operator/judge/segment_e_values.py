@@ -72,8 +72,11 @@ def weigh_stratum(sums: LabelSums) -> LabelSums:
 class SegmentTests:
     """Computes the log e-values of all segments of one column at once."""
 
-    def __init__(self, test: GateHypotheses, totals: Sequence[LabelSums]) -> None:
+    def __init__(
+        self, test: GateHypotheses, totals: Sequence[LabelSums], design_effect: float = 1.0
+    ) -> None:
         """Prepare the tests, given the unweighted sums of each segment."""
+        self._design_effect = design_effect
         self._test = test
         self._totals = np.array(totals)
         labels, errors = self._totals[:, :2].sum(axis=0)
@@ -97,7 +100,8 @@ class SegmentTests:
         Otherwise a segment in which stable is nearly perfect could never be safe. Harm must exceed
         both, and safety must stay below one.
         """
-        counts, loss = np.array(sums), np.array(limits) - _get_neutral(self._test)
+        counts = np.array(sums) / self._design_effect
+        loss = np.array(limits) - _get_neutral(self._test)
         if _is_paired_accuracy(self._test):
             _, stable, _, count, candidate, _, both = counts.T
             worse, better = candidate - both, stable - both

@@ -115,7 +115,8 @@ def recount_segments(
         )
         for column in before.segments
     )
-    start, window = replace(before, segments=emptied), Window(gate="", segments=counts)
+    start = replace(before, segments=emptied, paired=after.paired)
+    window = Window(gate="", segments=counts)
     judged = judge_segments(test, start, after, window)
     if is_corrected and any(_has_lost_proof(test, column) for column in judged.segments):
         return judge_segments(test, replace(start, verdict=Verdict.INCONCLUSIVE), after, window)
@@ -233,7 +234,7 @@ def _judge(
     """Update the verdicts. Safe latches only once the gate is Safe, as margins follow shares."""
     shares = compute_shares(segments)
     tolerances, margins = zip(*(compute_limits(test, share) for share in shares), strict=True)
-    tests = SegmentTests(test, [one.total for one in segments])
+    tests = SegmentTests(test, [one.total for one in segments], evidence.design_effect)
     log_harm = tests.log_harm([one.harm for one in segments], tolerances).tolist()
     log_safe = tests.log_safe([one.safe for one in segments], margins).tolist()
     needed_harm, needed_safe = -log(get_segment_alpha(test, evidence)), -log(test.alpha_safe)

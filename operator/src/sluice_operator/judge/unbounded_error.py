@@ -57,7 +57,7 @@ class UnboundedErrorTest:
         """Return the increase in mean error, or the mean itself for an Absolute gate."""
         if evidence.worth is None or not _has_enough_answers(test, evidence.worth):
             return Effect()
-        counts = to_counts(evidence)
+        counts = tuple(one / evidence.design_effect for one in to_counts(evidence))
         sums = (counts[1], counts[2], counts[0], 0.0)
         return find_effect(test, evidence, lambda gain: _log_gain(gain, counts, sums))
 

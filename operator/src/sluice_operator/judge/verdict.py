@@ -19,6 +19,9 @@ from sluice_operator.judge.segments import get_overall_test
 from sluice_operator.judge.sources import describe_sources
 from sluice_operator.message import Message
 
+_NOTABLE_DESIGN_EFFECT = 2.0
+"""Independent rows rarely give an estimate above this."""
+
 
 def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
     """Return the estimate and bounds. They need a search and are for display, not for verdicts."""
@@ -43,6 +46,8 @@ def explain(test: GateHypotheses, evidence: Evidence) -> str:
     proof = _proof(overall, evidence)
     gaps = "" if evidence.verdict is Verdict.HARM else describe_gaps(test, evidence)
     text = f"{proof}; {summary}; {gaps}" if gaps else f"{proof}; {summary}"
+    if evidence.design_effect >= _NOTABLE_DESIGN_EFFECT:
+        text += f"; {evidence.design_effect:.1f} rows count as one, because they share their user"
     if evidence.paired and (lost := evidence.paired.earlier_loss):
         text += f"; earlier releases have used {lost:.3g} of the margin of {test.margin:g}"
     if warning := find_warning(test, evidence):

@@ -27,6 +27,7 @@ class SimulatedPairs:
     provisional: Values | None = None
     """Labels that arrive with the prediction, until `labels` correct them."""
     segments: Mapping[str, Values] = field(default_factory=dict)
+    users: Places | None = None
 
 
 class SimulatedPairLog:
@@ -76,4 +77,5 @@ class SimulatedPairLog:
             previous_labels=np.where(is_new, self._missing, self._first[rows]),
             labels=np.where(is_new, self._first[rows], pairs.labels[rows]),
             segments={name: one[rows] for name, one in pairs.segments.items() if name in columns},
+            users=None if pairs.users is None else pairs.users[rows],
         )

@@ -64,8 +64,8 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
             age = format_duration(timedelta(seconds=paired.tally.correction_delay))
             text = (
                 f"{format_count(paired.corrections, 'label')} changed up to {age} after the"
-                " prediction, so newer predictions do not count yet; set labels.maturity on the"
-                " gate to the age at which labels are final"
+                " prediction, so predictions count once they are twice as old; set labels.maturity"
+                " on the gate to the age at which labels are final"
             )
         case LabelProblem.ONE_OUTCOME:
             labels = format_count(round(usable.total[table.LABELLED]), "label")

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import log
 from typing import ClassVar, NamedTuple
 
@@ -42,6 +42,24 @@ class Sample:
     earlier_loss: float = 0.0
     """What earlier promotions have lost, in the unit of the margin."""
     matches_flags: bool = False
+    design_effect: float = 1.0
+    values_effect: float = 1.0
+    """How many rows are worth one independent row, for the losses and for the values."""
+
+    @property
+    def effective(self) -> "Sample":
+        """The sample of independent rows that is worth as much. Proofs and bounds use it."""
+        if self.design_effect == self.values_effect == 1:
+            return self
+        return replace(
+            self,
+            cohorts=self.cohorts / self.design_effect,
+            values=self.values / self.values_effect,
+            rows=self.rows / self.design_effect,
+            classes={name: one / self.design_effect for name, one in self.classes.items()},
+            design_effect=1.0,
+            values_effect=1.0,
+        )
 
     @property
     def losses(self) -> FloatArray:
@@ -131,14 +149,15 @@ class Measure(ABC):
         """Return whether a loss is proven that exceeds what is left of the margin."""
         if self.estimate_loss(test, sample) <= left:
             return False
-        gain = self.build_gain(test, sample, max(left / 2, 0.0)).opposite
+        gain = self.build_gain(test, sample, min(left / 2, left)).opposite
         return bool(self.bet(test, sample.losses[None], gain)[0] >= -log(test.alpha_harm))
 
     def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
         """Return the estimate and its bounds, for display."""
         moments = sample.losses
         sums = Evidence(worth=split_moments(moments), products=float(moments[5]))
-        return find_effect(test, sums, lambda gain: float(self.bet(test, moments[None], gain)[0]))
+        effective = sample.effective.losses[None]
+        return find_effect(test, sums, lambda gain: float(self.bet(test, effective, gain)[0]))
 
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         """Give both models' figures for a sample with labels."""

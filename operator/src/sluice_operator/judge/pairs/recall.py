@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from math import inf, log
+from typing import NamedTuple
 
 import numpy as np
 from sluice_core.text import format_count, to_one_line
@@ -25,14 +26,31 @@ from sluice_operator.judge.pairs.wealth import (
 
 _FLAG_ALPHA = 0.2
 """The share of alpha for the bound on flagged rows, which needs no labels."""
-_HALF, _NEARLY_HALF = 0.5, 0.4
-_MANY_TIMES = 3.0
+HALF, _NEARLY_HALF = 0.5, 0.4
+MANY_TIMES = 3.0
 _LEAST_FLAG_MARGIN = 0.05
 """Flagged rows may vary by this much even if the gate allows no loss of recall."""
-_SLACK = 0.05
+SLACK = 0.05
 """Recall that a class may lose in addition, so that one that stable barely finds cannot decide."""
 _FOUND_SHARE, _FOUND_RECALL = 0.001, 0.2
 """A class needs a proof of safety if stable finds this share of all labels, and of the class."""
+
+
+class FlagLimits(NamedTuple):
+    """Limits on the candidate's flagged rows, as multiples of stable's."""
+
+    harm: float
+    """Above this, a loss of recall is harm."""
+    fewer: float
+    more: float
+    """Beyond these two, a change can be a trade-off."""
+    safe: float
+
+
+def compute_flag_limits(margin: float) -> FlagLimits:
+    """Return the limits for a gate's margin of recall."""
+    margin = max(margin, _LEAST_FLAG_MARGIN)
+    return FlagLimits(1 - 2 * margin, 1 - 1.5 * margin, 1 + margin, 1 + 2 * margin)
 
 
 class Detection(Accuracy):
@@ -67,15 +85,15 @@ class Detection(Accuracy):
     def prove(self, test: GateHypotheses, sample: Sample) -> Proof:
         if sample.matches_flags:
             return super().prove(test, sample)
-        margin = max(test.margin, _LEAST_FLAG_MARGIN)
+        limits = compute_flag_limits(test.margin)
         least_flags = find_lowest_ratio(sample.values, _FLAG_ALPHA * test.alpha_harm)
         least_recall = find_lowest_ratio(sample.losses, test.alpha_safe)
         harmful = max(
-            1 - (test.tolerance if least_flags > 1 - 2 * margin else max(test.tolerance, _HALF)),
-            min(_HALF * least_flags, 1 + margin),
+            1 - (test.tolerance if least_flags > limits.harm else max(test.tolerance, HALF)),
+            min(HALF * least_flags, limits.more),
         )
         proof = super().prove(replace(test, tolerance=1 - harmful), sample)
-        few_flags = gain_over_ratio((1 + 2 * margin) * max(1.0, least_recall)).opposite
+        few_flags = gain_over_ratio(limits.safe * max(1.0, least_recall)).opposite
         return Proof(
             proof.log_harm + log(1 - _FLAG_ALPHA),
             min(proof.log_safe, float(bet_on_errors(sample.values[None], few_flags)[0])),
@@ -84,11 +102,12 @@ class Detection(Accuracy):
 
     @override
     def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
-        stable, candidate = _count_hits(sample.losses).tolist()
-        highest = find_highest_ratio(sample.losses, test.alpha_harm)
+        losses = sample.effective.losses
+        stable, candidate = _count_hits(losses).tolist()
+        highest = find_highest_ratio(losses, test.alpha_harm)
         return Effect(
             est=candidate / stable if stable else None,
-            lo=find_lowest_ratio(sample.losses, test.alpha_safe) or None,
+            lo=find_lowest_ratio(losses, test.alpha_safe) or None,
             hi=highest if highest < inf else None,
         )
 
@@ -119,16 +138,16 @@ def _compare_flags(
     test: GateHypotheses, sample: Sample, least_flags: float, least_recall: float
 ) -> Concern | None:
     """Return whether the number of flagged rows has moved, and whether that is a trade-off."""
-    margin = max(test.margin, _LEAST_FLAG_MARGIN)
-    has_fewer = find_highest_ratio(sample.values, test.alpha_safe) < 1 - 1.5 * margin
-    if not has_fewer and least_flags <= 1 + margin:
+    limits = compute_flag_limits(test.margin)
+    has_fewer = find_highest_ratio(sample.values, test.alpha_safe) < limits.fewer
+    if not has_fewer and least_flags <= limits.more:
         return None
     most_recall = find_highest_ratio(sample.losses, test.alpha_harm)
     trades_recall = has_fewer and most_recall < 1 - test.tolerance
-    trades_precision = least_flags > min((1 + margin) * max(1.0, most_recall), _MANY_TIMES)
+    trades_precision = least_flags > min(limits.more * max(1.0, most_recall), MANY_TIMES)
     if least_recall > _NEARLY_HALF and (trades_recall or trades_precision):
         return Concern.FLAGS_MOVED
-    return Concern.SUSPECTED if has_fewer or least_flags > 1 + 2 * margin else None
+    return Concern.SUSPECTED if has_fewer or least_flags > limits.safe else None
 
 
 class ClassRecall(Accuracy):
@@ -139,7 +158,7 @@ class ClassRecall(Accuracy):
     @override
     def build_gain(self, test: GateHypotheses, sample: Sample, limit: float) -> Gain:
         gain = gain_over_ratio(1.0 - limit)
-        return gain._replace(constant=gain.constant + _SLACK)
+        return gain._replace(constant=gain.constant + SLACK)
 
     @override
     def estimate_loss(self, test: GateHypotheses, sample: Sample) -> float:

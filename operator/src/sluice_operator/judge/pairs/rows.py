@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -38,6 +38,8 @@ class PairPage:
     previous_labels: Values
     labels: Values
     segments: Mapping[str, Values] = field(default_factory=dict)
+    users: Places | None = None
+    """The bucket of each row's user from 1, or 0 without a user. None if no row has one."""
 
 
 class Reference(NamedTuple):
@@ -83,6 +85,15 @@ def build_reference(query: TallyQuery, predictions: Values, confidences: FloatAr
     return reference._replace(classes=tuple(name for name, _ in common), cut=cut)
 
 
+@lru_cache(maxsize=256)
+def _build_rank_curve(knots: tuple[float, ...]) -> tuple[FloatArray, FloatArray]:
+    values, counts = np.unique(knots, return_counts=True)
+    middles = (counts.cumsum() - (counts + 1) / 2) / (_KNOTS - 1)
+    half = (counts - 1) / 2 / (_KNOTS - 1)
+    edges = np.stack((np.nextafter(values, -np.inf), values, np.nextafter(values, np.inf)))
+    return edges.T.ravel(), np.stack((middles - half, middles, middles + half)).T.ravel()
+
+
 @dataclass(frozen=True)
 class PairRows:
     """What measures read about the predictions of a page. Shapes are (2, entries) or (entries,)."""
@@ -119,12 +130,8 @@ class PairRows:
 
     def rank(self, model: int) -> FloatArray:
         """Return the share of the reference's scores below each score. Ties count as half."""
-        values, counts = np.unique(self.reference.knots[model], return_counts=True)
-        middles = (counts.cumsum() - (counts + 1) / 2) / (_KNOTS - 1)
-        half = (counts - 1) / 2 / (_KNOTS - 1)
-        edges = np.stack((np.nextafter(values, -np.inf), values, np.nextafter(values, np.inf)))
-        shares = np.stack((middles - half, middles, middles + half))
-        ranks: FloatArray = np.interp(self.scores[model], edges.T.ravel(), shares.T.ravel())
+        edges, shares = _build_rank_curve(self.reference.knots[model])
+        ranks: FloatArray = np.interp(self.scores[model], edges, shares)
         return ranks
 
     @cached_property

@@ -7,8 +7,10 @@ from sluice_core.tally import Tally
 from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
 
 from sluice_operator.judge.e_values import FloatArray
+from sluice_operator.judge.error_gain import Gain
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.pairs import table
+from sluice_operator.judge.pairs.clusters import estimate_design_effect
 from sluice_operator.judge.pairs.measure import Sample
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.pairs.rows import FLAGGED_LEVEL
@@ -24,8 +26,9 @@ class UsableTally:
         count = tally.newest // table.find_cohort_length(tally.newest) + 1
         self.sums = table.to_matrix(tally.cohorts, count)
         self.total: FloatArray = self.sums.sum(axis=0)
+        design_effect, values_effect = self._estimate_effects(test) if tally.users else (1.0, 1.0)
         self.selection = select_cohorts(
-            test, tally, self.sums, only_positives=self.measure.only_positives
+            test, tally, self.sums, design_effect, only_positives=self.measure.only_positives
         )
         used = self.sums * self.selection.usable[:, None]
         classes = self._sum_groups(table.CLASSES)
@@ -36,6 +39,19 @@ class UsableTally:
             classes={name: one[1:] for name, one in classes.items() if one[1] > 0},
             earlier_loss=earlier_loss,
             matches_flags=tally.matches_flags,
+            design_effect=design_effect,
+            values_effect=values_effect,
+        )
+
+    def _estimate_effects(self, test: GateHypotheses) -> tuple[float, float]:
+        """Return the design effects of the losses and of the values, in all cohorts."""
+        buckets = np.array(list(self._tally.users.values()))
+        losses, values = self.total[table.LOSSES], self.total[table.VALUES]
+        whole = Sample(cohorts=losses[None], values=values, rows=_count_rows(self.sums))
+        gain = self.measure.build_gain(test, whole, test.margin)
+        return (
+            estimate_design_effect(buckets[:, table.USER_LOSSES], losses, gain),
+            estimate_design_effect(buckets[:, table.USER_VALUES], values, Gain(1.0, -1.0, 0.0)),
         )
 
     def count_column(self, column: str) -> ColumnCounts:

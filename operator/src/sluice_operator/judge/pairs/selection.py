@@ -48,16 +48,24 @@ class Selection(NamedTuple):
 
 
 def select_cohorts(
-    test: GateHypotheses, tally: Tally, sums: FloatArray, *, only_positives: bool
+    test: GateHypotheses,
+    tally: Tally,
+    sums: FloatArray,
+    design_effect: float,
+    *,
+    only_positives: bool,
 ) -> Selection:
-    """Return the cohorts that a gate may use, given the tally's sums as a matrix."""
+    """Return the cohorts that a gate may use, given the tally's sums as a matrix.
+
+    The test for selection is discounted as much as the proofs, so it keeps its lead over them.
+    """
     mature, waiting = _find_mature(test, tally, sums)
     sums, none = sums * mature[:, None], np.zeros_like(mature)
     total = sums.sum(axis=0)
     if not total[table.LABELLED]:
         return Selection(none, none, waiting)
     has_outcomes = _count_rarer(tally, total) >= MIN_OUTCOMES
-    log_selective = 0.0 if test.assumes_random_labels else _log_selective(sums)
+    log_selective = 0.0 if test.assumes_random_labels else _log_selective(sums, design_effect)
     if has_outcomes and log_selective < _SUSPECTED:
         return Selection(mature, none, waiting)
     problem = LabelProblem.SELECTIVE if log_selective >= _DETECTED else waiting
@@ -72,9 +80,18 @@ def select_cohorts(
     return Selection(complete if is_varied else none, mature, problem)
 
 
-def are_selective(test: GateHypotheses, sums: FloatArray) -> bool:
+def are_selective(test: GateHypotheses, sums: FloatArray, design_effect: float) -> bool:
     """Return whether the labels of all cohorts together are found to be selective."""
-    return not test.assumes_random_labels and _log_selective(sums) >= _DETECTED
+    return not test.assumes_random_labels and _log_selective(sums, design_effect) >= _DETECTED
+
+
+def _infer_maturity(tally: Tally) -> int:
+    """Return the age in seconds at which corrected labels are taken to be final.
+
+    While the oldest pairs still get corrections, the longest delay grows with their age. Twice that
+    delay is reached only after it has stopped growing, also if corrections come in regular batches.
+    """
+    return 2 * (tally.correction_delay + table.SHORTEST_COHORT_SECONDS)
 
 
 def _count_rarer(tally: Tally, sums: FloatArray) -> FloatArray:
@@ -89,7 +106,7 @@ def _find_mature(
     total, maturity, problem = sums.sum(axis=0), test.maturity, LabelProblem.IMMATURE
     corrections = max(MIN_OUTCOMES, _PROVISIONAL * float(_count_rarer(tally, total)))
     if not maturity and total[table.CORRECTED] >= corrections:
-        maturity, problem = tally.correction_delay, LabelProblem.PROVISIONAL
+        maturity, problem = _infer_maturity(tally), LabelProblem.PROVISIONAL
     ends = table.find_cohort_length(tally.newest) * np.arange(1, len(sums) + 1)
     ages = tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
     mature = (ages >= maturity) | (not maturity)
@@ -101,7 +118,7 @@ def _find_mature(
     return mature & ~(is_silent & has_defaults), problem if is_waiting else None
 
 
-def _log_selective(sums: FloatArray) -> float:
+def _log_selective(sums: FloatArray, design_effect: float) -> float:
     """Return the log e-value against "labels do not depend on the predictions"."""
     pairs = np.maximum(sums[:, [table.PAIRS]], 1.0)
     coverage, strata = sums[:, [table.LABELLED]] / pairs, sums[:, table.STRATA]
@@ -109,7 +126,7 @@ def _log_selective(sums: FloatArray) -> float:
     spread = coverage * (1 - coverage) * strata * (pairs - strata) / np.maximum(pairs - 1, 1.0)
     cost = _TOLERATED_LOG_ODDS * _TILTS + np.expm1(_TILTS) - _TILTS
     logs = np.abs(excess)[:, None] * _TILTS - spread.sum(axis=0)[:, None] * cost
-    return float(log_e_value(logs.reshape(1, -1))[0]) - log(2)
+    return float(log_e_value(logs.reshape(1, -1) / design_effect)[0]) - log(2)
 
 
 def _select_positives(

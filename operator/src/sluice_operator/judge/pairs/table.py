@@ -6,6 +6,7 @@ therefore bounded, and its counts do not depend on the order in which labels arr
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from operator import add
 
 import numpy as np
 from sluice_core.tally import Cohorts, Tally
@@ -40,6 +41,8 @@ LOWER, HIGHER = 4, 5
 """The places of `PairRows.changes` among the strata."""
 GROUP_WIDTH = 7
 """A group has its number of pairs, and the moments of its losses."""
+USER_VALUES, USER_LOSSES = slice(0, 6), slice(6, 12)
+"""The columns of a bucket of users."""
 
 
 def find_cohort_length(newest: int) -> int:
@@ -75,6 +78,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         more,
         cohorts=_add_cohorts(before.cohorts, more.cohorts, factor),
         groups=groups,
+        users=_add_cohorts(before.users, more.users, 1),
         correction_delay=max(before.correction_delay, more.correction_delay),
         is_recount=before.is_recount,
     )
@@ -107,8 +111,7 @@ def _add_cohorts(before: Cohorts, more: Cohorts, factor: int) -> Cohorts:
     merged = dict(more)
     for cohort, sums in sorted(before.items()):
         other = merged.get(cohort // factor)
-        added = tuple(a + b for a, b in zip(sums, other, strict=True)) if other else sums
-        merged[cohort // factor] = added
+        merged[cohort // factor] = tuple(map(add, sums, other)) if other else sums
     return dict(sorted(merged.items()))
 
 
@@ -150,8 +153,16 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         correction_delay=int(page.delays[is_correction].max(initial=0)),
         cohorts=_sum_by(cohorts, sums),
         groups=groups | ({CLASSES: classes} if classes else {}),
+        users=_sum_users(page.users, sums),
         is_recount=False,
     )
+
+
+def _sum_users(users: Places | None, sums: FloatArray) -> Cohorts:
+    if users is None:
+        return {}
+    moments = np.vstack((sums[VALUES], sums[LOSSES]))
+    return {bucket: row for bucket, row in _sum_by(users, moments).items() if bucket}
 
 
 def _list_states(rows: PairRows, is_kept: BoolArray) -> Iterator[tuple[float, Values, BoolArray]]:
@@ -185,8 +196,9 @@ def _sum_by(keys: Places, sums: FloatArray) -> Cohorts:
 
 
 def _sum_groups(names: Values, cohorts: Places, sums: FloatArray) -> Mapping[str, Cohorts]:
-    known: dict[str, int] = {}
-    places = np.array([known.setdefault(one[:_NAME_LENGTH], len(known)) for one in names.tolist()])
+    known, given = dict[str, int](), names.tolist()
+    place = {one: known.setdefault(one[:_NAME_LENGTH], len(known)) for one in dict.fromkeys(given)}
+    places = np.fromiter(map(place.__getitem__, given), np.intp, len(given))
     listed = list(known)
     groups: dict[str, dict[int, tuple[float, ...]]] = {}
     for key, row in _sum_by(places * MAX_COHORTS + cohorts // GROUP_SPAN, sums).items():

@@ -56,6 +56,7 @@ def update_pairs(
         selective_since=_track_selection(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
         loss=round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS),
+        design_effect=round(usable.sample.design_effect, _LOSS_DIGITS),
     )
     after = replace(
         before,
@@ -81,7 +82,8 @@ def update_pairs(
 def _track_selection(test: GateHypotheses, paired: PairEvidence, usable: UsableTally) -> int | None:
     """Return when the labels became selective. Only a brief phase is forgotten once it ends."""
     since, now = paired.selective_since, paired.tally.now
-    if usable.selection.problem is LabelProblem.PROVISIONAL or are_selective(test, usable.sums):
+    is_provisional = usable.selection.problem is LabelProblem.PROVISIONAL
+    if is_provisional or are_selective(test, usable.sums, usable.sample.design_effect):
         return now if since is None else since
     return since if since is not None and now - since > _UPLOAD_SECONDS else None
 
@@ -89,7 +91,7 @@ def _track_selection(test: GateHypotheses, paired: PairEvidence, usable: UsableT
 def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     """Return the proof, and the number of rows on which it rests."""
     measure, sample = usable.measure, usable.sample
-    proof = measure.prove(test, sample)
+    proof = measure.prove(test, sample.effective)
     samples = round((sample.losses if measure.needs_labels else sample.values)[0])
     if test.kind != ACCURACY or not usable.selection.bounded.any():
         return proof, samples
@@ -98,7 +100,8 @@ def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     unknown = (total[table.STRATA] - total[table.LABELLED_STRATA])[table.LOWER :].sum()
     known = np.array([[total[table.PAIRS], *total[table.LOSSES][1:]]])
     best, worst = (
-        known + unknown * np.array(e) for e in (_ONLY_STABLE_WRONG, _ONLY_CANDIDATE_WRONG)
+        (known + unknown * np.array(cell)) / sample.design_effect
+        for cell in (_ONLY_STABLE_WRONG, _ONLY_CANDIDATE_WRONG)
     )
     log_harm = float(bet_on_errors(best, Gain(-1.0, 1.0, -test.tolerance))[0]) - log(2)
     log_safe = float(bet_on_errors(worst, Gain(1.0, -1.0, test.margin - sample.earlier_loss))[0])
