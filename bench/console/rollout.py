@@ -28,7 +28,7 @@ from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.status import format_time
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.gates import build_queries
+from sluice_operator.rollout.queries import build_queries
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULT = ROOT / "build" / "bench" / "console-rollout.json"

@@ -26,7 +26,8 @@ MAX_DRIFT_GATES, MAX_SHIFT_GATES = 2, 4
 
 The checkpoint of a RolloutRun holds 524,288 characters. As JSON, evidence takes at most 82,000 for
 FeatureDrift (`judge.drift` rejects more), 18,300 for PredictionShift and 7,100 for any other gate,
-or 422,000 for 32 gates. The rest is for cursors, and for a spec with template gates.
+or 422,000 for 32 gates. The rest is for cursors, for a spec with template gates, and for tallies,
+which are left out of the checkpoint if they do not fit.
 
 Source: `bench/judge/cost.py`, rows "at worst".
 """
@@ -74,7 +75,7 @@ class Labels(ApiModel):
     """Age at which a prediction is counted, with or without a label."""
     min_coverage: Annotated[Decimal, Field(ge=0, le=1)] = 0.8
     """Minimum share of each revision's mature predictions that must have a label. Below it, the
-    gate has no data. LabelCoverage and Paired gates ignore the limit.
+    gate has no data. LabelCoverage, Paired gates and gates with `positive` ignore the limit.
     """
     default: ClassName | None = Field(default=None, repr=False)
     """Paired: the label of a mature prediction that has none, for example "0" if only fraud is

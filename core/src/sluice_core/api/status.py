@@ -237,6 +237,8 @@ class FollowUpStatus(StatusModel):
 
     baseline: Word = ""
     """The revision that the stable one replaced."""
+    attempt: Count = 0
+    """The attempt that ended with the promotion."""
     until: Instant | None = None
     """When the gates stop counting."""
     overturned: Text = ""

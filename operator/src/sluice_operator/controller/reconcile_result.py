@@ -130,7 +130,7 @@ def pending_writes(result: ReconcileResult) -> PendingWrites:
         outcomes={ended.number: _outcome_to_dict(ended, result)} if news and ended else {},
         events=[_name_event_model(event, result) for event in result.decision.events],
         actions=_build_action_results(result),
-        checkpoint=bool(after.gates),
+        checkpoint=bool(after.gates or after.follow_up),
     )
 
 
@@ -175,7 +175,8 @@ def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
 def decision_to_dict(result: ReconcileResult) -> Plain:
     """Return the RolloutRun entry of a decision, including any RolloutAction and queries."""
     after, events = result.after, result.decision.events
-    events = tuple(one for one in events if one.reason in {OVERTURNED, RESTORED}) or events
+    if after.is_following:
+        events = tuple(one for one in events if one.reason in {OVERTURNED, RESTORED}) or events
     message = events[-1].message if events else after.message
     entry: Plain = {
         "at": format_time(result.seen.now),

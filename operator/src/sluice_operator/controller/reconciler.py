@@ -507,7 +507,8 @@ def _queue_records(memory: ObjectMemory, audit: AuditWriter) -> None:
     writes = pending_writes(done)
     state.answered |= {action["metadata"]["uid"] for action, _ in writes.actions}
     state.buffer.note(writes)
-    state.buffer.note(PendingWrites(checkpoint=memory.is_due and bool(done.after.gates)))
+    has_evidence = bool(done.after.gates or done.after.follow_up)
+    state.buffer.note(PendingWrites(checkpoint=memory.is_due and has_evidence))
     warnings = build_scaling_events(state.limit, done.seen.serving, done.seen.now)
     state.limit = done.seen.serving.limit
     state.buffer.note(PendingWrites(events=list(warnings)))

@@ -127,7 +127,7 @@ class RunRecorder:
         """Write each RolloutRun that has pending changes."""
         status = state.status
         attempts = {attempt for attempt, _ in writes.decisions} | writes.outcomes.keys()
-        if writes.checkpoint and status.evidence_revision is not None:
+        if writes.checkpoint and (status.evidence_revision or status.follow_up):
             attempts.add(status.attempt)
         for attempt in sorted(attempts - {0}):
             self._write_run(state, body, writes, attempt)

@@ -32,10 +32,12 @@ from sluice_operator.rollout.status import (
     PreviewStage,
     Status,
     Waiting,
+    map_gate_states,
 )
 from sluice_operator.rollout.users import reset_step_safety
 
 _GATES: TypeAdapter[dict[str, GateState]] = TypeAdapter(dict[str, GateState])
+_FOLLOW_UPS: TypeAdapter[tuple[FollowUp | None, ...]] = TypeAdapter(tuple[FollowUp | None, ...])
 _OBJECTIVE: TypeAdapter[ModelObjective | None] = TypeAdapter(ModelObjective | None)
 
 
@@ -61,8 +63,7 @@ def dump_checkpoint(status: Status, spec: Spec | None = None) -> str:
     text = _dump(status, spec)
     if len(text) <= MAX_CHECKPOINT:
         return text
-    gates = {name: _drop_tally(state) for name, state in status.gates.items()}
-    return _dump(replace(status, gates=gates), spec)
+    return _dump(map_gate_states(status, _drop_tally), spec)
 
 
 def _drop_tally(state: GateState) -> GateState:
@@ -77,6 +78,9 @@ def _dump(status: Status, spec: Spec | None) -> str:
     gates = _GATES.dump_python(dict(status.gates), mode="json")
     kept = {"step": status.step, "revision": revision, "gates": gates}
     kept |= {"objective": asdict(status.objective)} if status.objective else {}
+    if status.follow_up or status.previous_follow_up:
+        follow_ups = (status.follow_up, status.previous_follow_up)
+        kept["followUps"] = _FOLLOW_UPS.dump_python(follow_ups, mode="json")
     whole = kept | ({"spec": spec.to_dict()} if spec is not None else {})
     return json.dumps(whole, ensure_ascii=False)
 
@@ -89,13 +93,13 @@ def restore_state(cluster: KubernetesApi, body: Object) -> RestoredState:
         StatusFormatError: The status is damaged.
     """
     status = parse_status(body)
-    if status.evidence_revision is None or status.attempt == 0:
+    if not (status.evidence_revision or status.follow_up) or status.attempt == 0:
         return RestoredState(status=status)
     run = cluster.get(ROLLOUT_RUN, namespace_of(body), run_name(name_of(body), status.attempt))
     text = (run or {}).get("status", {}).get("checkpoint") or "{}"
-    return RestoredState(
-        status=load_checkpoint(status, text), spec=_parse_spec(text, status.evidence_revision.name)
-    )
+    revision = status.evidence_revision
+    spec = _parse_spec(text, revision.name) if revision else None
+    return RestoredState(status=load_checkpoint(status, text), spec=spec)
 
 
 def _parse_spec(text: str, revision: str) -> Spec | None:
@@ -118,16 +122,19 @@ def load_checkpoint(status: Status, text: str) -> Status:
     Raises:
         StatusFormatError: The text is not a valid checkpoint.
     """
-    assert status.evidence_revision is not None
+    revision = status.evidence_revision.name if status.evidence_revision else None
     try:
         checkpoint = json.loads(text)
-        if checkpoint.get("revision") != status.evidence_revision.name:
+        status = _add_follow_ups(
+            status, _FOLLOW_UPS.validate_python(checkpoint.get("followUps", ()))
+        )
+        if revision is None or checkpoint.get("revision") != revision:
             return status
         gates = _GATES.validate_python(checkpoint["gates"])
         objective = _OBJECTIVE.validate_python(checkpoint.get("objective"))
     except (ValueError, KeyError, AttributeError) as error:
         raise StatusFormatError(
-            f"cannot read the saved gate evidence of {status.evidence_revision.name} ({error});"
+            f"cannot read the saved gate evidence of {revision or status.deployment} ({error});"
             f" delete the RolloutRun {run_name(status.deployment, status.attempt)} to collect it"
             " again",
             code="DamagedCheckpoint",
@@ -135,6 +142,18 @@ def load_checkpoint(status: Status, text: str) -> Status:
     if checkpoint.get("step") != status.step:
         gates = {name: reset_step_safety(gate) for name, gate in gates.items()}
     return replace(status, gates=gates, objective=objective)
+
+
+def _add_follow_ups(status: Status, saved: tuple[FollowUp | None, ...]) -> Status:
+    """Add the follow-ups of earlier attempts. The checkpoint may be older than the status."""
+    earlier = next((one for one in saved if one and one.attempt < status.attempt), None)
+    if earlier is None:
+        return status
+    if status.phase is Phase.BAKING:
+        return replace(status, previous_follow_up=earlier)
+    if status.follow_up and status.follow_up.attempt == earlier.attempt:
+        return replace(status, follow_up=replace(status.follow_up, gates=earlier.gates))
+    return status
 
 
 def parse_status(body: Object) -> Status:
@@ -247,7 +266,9 @@ def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
 
 def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
     until, finding = parse_time(plain["until"]), plain.get("overturned", "")
-    return FollowUp(baseline=plain["baseline"], until=until, overturned=finding)
+    return FollowUp(
+        baseline=plain["baseline"], attempt=plain.get("attempt", 0), until=until, overturned=finding
+    )
 
 
 def _parse_preview(plain: Mapping[str, Any]) -> Preview:

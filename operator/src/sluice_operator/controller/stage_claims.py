@@ -109,8 +109,8 @@ def judge_attempt(standing: Standing, record: RunStatus) -> Mapping[str, object]
 
 
 def _was_overturned(decisions: Sequence[DecisionEntry]) -> bool:
-    """Read the record, because an acceptance or the next attempt clears the status."""
-    changes = {OVERTURNED, "VerdictRestored", "RolloutStarted"}
+    """Read the record, because an acceptance or the next promotion clears the status."""
+    changes = {OVERTURNED, "VerdictRestored", "Promoted"}
     return next((one.reason for one in decisions[::-1] if one.reason in changes), "") == OVERTURNED
 
 
@@ -135,6 +135,7 @@ def _find_standing(
         cause = "its promotion was undone, and an earlier model was restored"
         at = until or status.since or ended
         return Standing(attempt=attempt, rollback=cause, since=at, until=at)
+    follow_up = status.follow_up
     interruptions = (
         one.ended_at
         for one in later
@@ -144,7 +145,9 @@ def _find_standing(
         attempt=attempt,
         since=max(interruptions, default=ended),
         until=until,
-        is_overturned=not later and bool(status.follow_up and status.follow_up.overturned),
+        is_overturned=bool(
+            follow_up and follow_up.attempt == attempt.number and follow_up.overturned
+        ),
     )
 
 

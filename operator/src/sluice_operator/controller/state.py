@@ -42,6 +42,8 @@ def persistent_part(status: Status) -> Status:
         status,
         message="",
         gates={},
+        follow_up=status.follow_up and replace(status.follow_up, gates={}),
+        previous_follow_up=None,
         objective=None,
         step_since=None,
         blind_since=None,

@@ -101,7 +101,7 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
-        gates = list(self.gates.values()) if _is_judging(status) or status.follow_up else []
+        gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
             generation = (body.get("status") or {}).get("observedGeneration", 0)
@@ -349,7 +349,12 @@ def _follow_up(status: Status) -> Plain | None:
         return None
     finding = format_message(one.overturned) or None
     return _without_none(
-        {"baseline": one.baseline, "until": format_time(one.until), "overturned": finding}
+        {
+            "baseline": one.baseline,
+            "attempt": one.attempt,
+            "until": format_time(one.until),
+            "overturned": finding,
+        }
     )
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from sluice_core.api.gate import OnHarm
-from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.pair_evidence import Concern
@@ -36,13 +36,20 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
 
 def find_concerns(spec: Spec, status: Status, *ignored: Concern) -> Concerns:
     """Return the concerns of the enforced gates that no user has accepted."""
-    return {
-        gate.name: concern
-        for gate in find_enforced_gates(spec)
-        if (concern := get_concern(gate, status.gates.get(gate.name)))
-        and concern not in ignored
-        and not status.has_accepted(gate.name, concern)
-    }
+    found = {}
+    for gate in find_enforced_gates(spec):
+        concern = get_concern(gate, status.gates.get(gate.name))
+        if concern is Concern.WITHDRAWN and not needs_proof(spec, gate):
+            concern = Concern.SUSPECTED
+        if concern and concern not in ignored and not status.has_accepted(gate.name, concern):
+            found[gate.name] = concern
+    return found
+
+
+def needs_proof(spec: Spec, gate: Gate) -> bool:
+    """Return whether a promotion rests on the gate's Safe verdict, so that losing it matters."""
+    awaited = (name for step in spec.strategy.plan if step.analysis for name in step.analysis.gates)
+    return gate.role is GateRole.OBJECTIVE or gate.name in awaited
 
 
 def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
@@ -62,10 +69,10 @@ def accept_concerns(status: Status, concerns: Concerns) -> Status:
     return replace(status, accepted=(*status.accepted, *names))
 
 
-def format_concerns(status: Status, concerns: Concerns) -> Message:
+def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Message:
     """Describe each concern with the figures of both models."""
     text = "; ".join(
-        f"gate {name} {_FINDINGS[concern]} ({_format_figures(status.gates[name], concern)})"
+        f"gate {name} {_FINDINGS[concern]} ({_format_figures(states[name], concern)})"
         for name, concern in concerns.items()
     )
     return Message("Concerns", text, gates=tuple(concerns), concerns=tuple(concerns.values()))

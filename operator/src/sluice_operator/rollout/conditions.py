@@ -87,11 +87,12 @@ def build_attempt_conditions(
     spec: Spec, status: Status, comparison: ModelComparison | None
 ) -> tuple[Condition, ...]:
     """Return what has been checked about the judged revision, if it replaces another one."""
-    if status.baseline_revision is None or status.evidence_revision is None:
-        return ()
-    quality = assess_quality(spec, status, comparison)
-    if status.follow_up and status.follow_up.overturned:
+    if status.follow_up and status.follow_up.overturned and status.candidate is None:
         quality = Message(OVERTURNED, status.follow_up.overturned)
+    elif status.baseline_revision is None or status.evidence_revision is None:
+        return ()
+    else:
+        quality = assess_quality(spec, status, comparison)
     judged = Condition(
         type=QUALITY_JUDGED,
         status=quality.code in JUDGED_CODES,
@@ -249,7 +250,7 @@ def _gates_passing(spec: Spec, status: Status) -> Condition:
         state = status.gates[harm.name]
         message = f"{harm.name}: {explain_gate(state)}"
     elif concerns := find_concerns(spec, status, Concern.SUSPECTED):
-        found = format_concerns(status, concerns)
+        found = format_concerns(status.gates, concerns)
         return Condition(type="GatesPassing", status=False, reason="TradeOff", message=found)
     elif open_ones:
         yet = " yet" if status.on_trial else ""

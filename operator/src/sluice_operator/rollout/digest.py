@@ -13,7 +13,7 @@ from pydantic import TypeAdapter
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.message import Message, message_to_dict
-from sluice_operator.rollout.status import Status, list_texts
+from sluice_operator.rollout.status import Status, list_texts, map_gate_states
 
 DIGEST_VERSION = 3
 """The version of new records."""
@@ -69,11 +69,13 @@ def _select_fields(version: int) -> dict[str, Any]:
     attempt = _fields(
         "number outcome peak_weight ended_at losses", revision=revision, cause=has_texts
     )
+    follow_up = _fields("baseline attempt until", gates=_each(_fields("ignored", state=gate)))
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"
         " new_inputs accepted objective",
-        follow_up=_fields("baseline until"),
+        follow_up=follow_up,
+        previous_follow_up=_fields("baseline attempt until"),
         stable=revision,
         candidate=revision,
         previous=revision,
@@ -98,11 +100,7 @@ def make_portable(status: Status) -> Status:
     A logarithm can differ in its last bit. The log wealth of each alternative is therefore removed,
     and the e-values, which summarize it, are rounded. Counts and verdicts stay exact.
     """
-    gates = {
-        name: replace(state, evidence=_round_evidence(state.evidence))
-        for name, state in status.gates.items()
-    }
-    return replace(status, gates=gates)
+    return map_gate_states(status, lambda one: replace(one, evidence=_round_evidence(one.evidence)))
 
 
 def _round_evidence(evidence: Evidence) -> Evidence:

@@ -5,17 +5,21 @@ from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
-from sluice_core.types import Event, Observation, Window
+from sluice_core.types import Event, GateQuery, Observation, Verdict, Window
 
 from sluice_operator.judge.pair_evidence import Concern, LabelProblem
+from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
-from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns
-from sluice_operator.rollout.gates import find_harmful_gate
-from sluice_operator.rollout.status import FollowUp, Status
+from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
+from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
+from sluice_operator.rollout.queries import build_queries
+from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
 
 PERIOD = timedelta(days=90)
 """How long labels count after a promotion, in addition to their maturity."""
 OVERTURNED, RESTORED = "VerdictOverturned", "VerdictRestored"
+_PREFIX = "follow-up/"
+"""Distinguishes the windows of followed gates. No gate's name contains a slash."""
 _CHANGES_WITH_TIME = frozenset({LabelProblem.IMMATURE, LabelProblem.PROVISIONAL})
 
 
@@ -29,12 +33,37 @@ def start_follow_up(status: Status, now: datetime) -> FollowUp | None:
     if status.stable is None or not maturities:
         return None
     until = now + PERIOD + timedelta(seconds=max(maturities))
-    return FollowUp(baseline=status.stable.name, until=until)
+    return FollowUp(baseline=status.stable.name, attempt=status.attempt, until=until)
 
 
-def has_news(before: Status, after: Status, window: Window) -> bool:
+def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
+    """Return the follow-up with its own copy of the gates, which the next attempt will reset."""
+    if status.follow_up is None or not status.is_following:
+        return status.follow_up
+    queries = {one.gate: one for one in build_queries(spec, status) if one.tally}
+    gates = {
+        gate.name: FollowedGate(
+            query=replace(queries[gate.name], gate=_PREFIX + gate.name, cursor="", tagged=()),
+            state=get_gate_state(gate, status),
+            ignored=(
+                *(one for one in Concern if status.has_accepted(gate.name, one)),
+                *(() if needs_proof(spec, gate) else (Concern.WITHDRAWN,)),
+            ),
+        )
+        for gate in find_enforced_gates(spec)
+        if gate.name in queries
+    }
+    return replace(status.follow_up, gates=gates)
+
+
+def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
+    """Return the queries of a follow-up that continues beside or after another attempt."""
+    gates = status.follow_up.gates.values() if status.follow_up else ()
+    return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
+
+
+def has_news(old: GateState | None, new: GateState | None, window: Window) -> bool:
     """Return whether a window after the bake is worth a write. Any other is simply read again."""
-    old, new = before.gates.get(window.gate), after.gates.get(window.gate)
     if old is None or new is None or window.tally is None:
         return window.tally is not None
     is_waiting = old.evidence.paired and old.evidence.paired.problem in _CHANGES_WITH_TIME
@@ -42,41 +71,71 @@ def has_news(before: Status, after: Status, window: Window) -> bool:
     return bool(window.tally.cohorts or window.tally.is_partial or has_matured)
 
 
-def find_contradictions(spec: Spec, status: Status) -> Concerns:
-    """Return the findings against a promotion. During the bake, harm rolls it back instead."""
+def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
+    """Return the findings against a promotion, and their description.
+
+    During the bake, harm rolls the promotion back instead.
+    """
+    if status.follow_up and not status.is_following:
+        gates = status.follow_up.gates
+        found = {name: concern for name, one in gates.items() if (concern := _find_concern(one))}
+        return found, format_concerns({name: one.state for name, one in gates.items()}, found)
     harmful = None if status.phase is Phase.BAKING else find_harmful_gate(spec, status)
-    return (
+    concerns = (
         {harmful.name: Concern.HARM} if harmful else find_concerns(spec, status, Concern.SUSPECTED)
     )
+    return concerns, format_concerns(status.gates, concerns)
+
+
+def _find_concern(gate: FollowedGate) -> Concern | None:
+    evidence = gate.state.evidence
+    concern = evidence.paired.concern if evidence.paired else None
+    concern = Concern.HARM if evidence.verdict is Verdict.HARM else concern
+    return None if concern in {Concern.SUSPECTED, *gate.ignored} else concern
 
 
 def update_follow_up(
     spec: Spec, status: Status, seen: Observation
 ) -> tuple[Status, tuple[Event, ...]]:
     """Report when the gates no longer support the last promotion, or support it again."""
-    before, now = status.follow_up, seen.now
-    if before is None or status.stable is None:
+    if status.follow_up is None or status.stable is None:
         return status, ()
-    if now > before.until:
-        return status if before.overturned else replace(status, follow_up=None), ()
-    concerns = find_contradictions(spec, status)
+    if seen.now > status.follow_up.until:
+        return status if status.follow_up.overturned else replace(status, follow_up=None), ()
+    name, before = status.stable.name, _add_windows(status.follow_up, seen)
+    status = replace(status, follow_up=before)
+    concerns, found = find_contradictions(spec, status)
     if bool(concerns) == bool(before.overturned) or not (concerns or _is_current(status, seen)):
         return status, ()
-    name, finding = status.stable.name, ""
-    message = Message(RESTORED, f"The labels support the promotion of {name} again")
+    message, finding = Message(RESTORED, f"The labels support the promotion of {name} again"), ""
     if concerns:
-        found = format_concerns(status, concerns)
         finding = (
             f"Labels that arrived after the promotion of {name} contradict it. To return to"
             f" {before.baseline}, run `sluice rollout undo {status.deployment}`. The {found}"
         )
         message = Message(OVERTURNED, finding, detail=found)
-    event = Event(at=now, reason=message.code, message=message, warning=bool(concerns))
+    event = Event(at=seen.now, reason=message.code, message=message, warning=bool(concerns))
     return replace(status, follow_up=replace(before, overturned=finding)), (event,)
+
+
+def _add_windows(follow_up: FollowUp, seen: Observation) -> FollowUp:
+    windows, gates = {one.gate: one for one in seen.windows}, dict(follow_up.gates)
+    for name, gate in follow_up.gates.items():
+        old, window = gate.state, windows.get(gate.query.gate)
+        if window is None or problem_of(old.test, window):
+            continue
+        earlier_loss = old.evidence.paired.earlier_loss if old.evidence.paired else 0.0
+        evidence = update(old.test, old.evidence, window, earlier_loss)
+        new = GateState(test=old.test, evidence=evidence, cursor=window.cursor)
+        if has_news(old, new, window):
+            gates[name] = replace(gate, state=new)
+    return replace(follow_up, gates=gates)
 
 
 def _is_current(status: Status, seen: Observation) -> bool:
     """Return whether the gates have all labels. A restart can leave older evidence, or none."""
+    assert status.follow_up
     is_read = not any(one.error or (one.tally and one.tally.is_partial) for one in seen.windows)
-    found = (state.evidence for state in status.gates.values())
-    return is_read and any(one.paired and one.samples for one in found)
+    followed = (one.state for one in status.follow_up.gates.values())
+    states = status.gates.values() if status.is_following else followed
+    return is_read and any(one.evidence.paired and one.evidence.samples for one in states)

@@ -1,4 +1,4 @@
-"""Build the evidence queries of a spec's gates, and report their findings."""
+"""Derive the tests of a spec's gates, and report their findings."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
@@ -8,7 +8,6 @@ from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import (
     BURST_METRICS,
     COVERAGE_METRICS,
-    ERROR_METRICS,
     LABEL_METRICS,
     PAIRED_ONLY,
     TALLY_METRICS,
@@ -24,10 +23,9 @@ from sluice_core.api.v1alpha1 import (
     Metric,
     Spec,
 )
-from sluice_core.phase import Phase
-from sluice_core.tally import ModelObjective, Tally, TallyQuery
+from sluice_core.tally import Tally
 from sluice_core.text import format_count
-from sluice_core.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
+from sluice_core.types import Verdict, Window
 
 from sluice_operator.judge.burst_proof import is_safe_despite_bursts
 from sluice_operator.judge.evidence import Evidence
@@ -37,10 +35,8 @@ from sluice_operator.judge.pair_evidence import Concern, PairEvidence
 from sluice_operator.judge.pairs.findings import describe_label_problem
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps
-from sluice_operator.judge.segments import list_columns
 from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import Message
-from sluice_operator.rollout.objective import AMOUNT, CLASSIFY
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import (
@@ -48,7 +44,6 @@ from sluice_operator.rollout.users import (
     count_unique_users,
     counts_users_once,
     explain_gate,
-    format_rollout_id,
     is_dominated,
 )
 
@@ -97,12 +92,13 @@ def _describe_source(gate: Gate) -> str:
     """Return the rest of the test's identity. Like `_describe_question`, it is a stored key."""
     if counters := gate.counters:
         return f"{counters.bad} of {counters.total} by {counters.label}"
-    cap = _highest_error(gate) if gate.metric in PAIRED_ONLY else None
-    parts = (gate.labels and gate.labels.default, _costs(gate), cap)
+    cap = get_error_cap(gate) if gate.metric in PAIRED_ONLY else None
+    parts = (gate.labels and gate.labels.default, get_costs(gate), cap)
     return repr(parts) if any(parts) else ""
 
 
-def _costs(gate: Gate) -> tuple[float, float] | None:
+def get_costs(gate: Gate) -> tuple[float, float] | None:
+    """Return the costs of a false positive and of a false negative, if the gate has them."""
     return (gate.costs.false_positive, gate.costs.false_negative) if gate.costs else None
 
 
@@ -131,7 +127,8 @@ def _min_coverage(gate: Gate) -> float:
     return 0.0 if labels is None else labels.min_coverage
 
 
-def _highest_error(gate: Gate) -> float | None:
+def get_error_cap(gate: Gate) -> float | None:
+    """Return the largest error that the gate counts, if it sets one."""
     return None if gate.error is None else gate.error.highest
 
 
@@ -158,130 +155,10 @@ def get_gate_state(gate: Gate, status: Status) -> GateState:
     return GateState(test=test, evidence=Evidence(paired=start))
 
 
-def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
-    """Return the current queries for the evidence sources. Empty if no revision is judged.
-
-    Args:
-        spec: Completed by `apply_defaults`.
-        status: The current status.
-    """
-    judged, against = status.evidence_revision, status.stable
-    if judged is None or against is None:
-        return ()
-    replaced = status.follow_up.baseline if status.follow_up else against.name
-    counted = (state.evidence.paired for state in status.gates.values())
-    since = min((one.tally.since for one in counted if one), default=None)
-    baseline, renamed = status.baseline_revision or against, spec.compatibility
-    classes = tuple((one.candidate, one.stable) for one in renamed.classes) if renamed else ()
-    has_mirror = any(step.mirror for step in spec.strategy.plan)
-    only_copies = _is_only_mirrored(spec, status, judged)
-    columns = {name: list_columns(state.evidence) for name, state in status.gates.items()}
-    tagged = tuple(sorted({one for gate in spec.gates for one in columns.get(gate.name, ())}))
-    return tuple(
-        GateQuery(
-            gate=gate.name,
-            metric=gate.metric,
-            comparison=gate.comparison,
-            stable=replaced
-            if can_tally(gate)
-            else (baseline if adapts_maturity(gate) else against).name,
-            candidate=judged.name,
-            cursor=get_gate_state(gate, status).cursor,
-            rollout=format_rollout_id(judged.name, status.attempt),
-            is_split=len(status.routing.routes.weights) > 1,
-            threshold=gate.threshold,
-            maturity=get_maturity(gate),
-            kpi=_kpi(gate),
-            highest_error=_highest_error(gate),
-            counters=_counters(gate),
-            answer=gate.answer or AnswerPart.CLASS,
-            only_copies=only_copies and (has_mirror or not adapts_maturity(gate)),
-            adapts_maturity=adapts_maturity(gate),
-            classes=classes,
-            by=columns.get(gate.name, ()),
-            tagged=tagged if status.judged_revision else (),
-            tally=_build_tally_query(gate, status),
-            since=since,
-            only_class=None if can_tally(gate) else gate.positive,
-            positive=status.objective.positive if status.objective else None,
-        )
-        for gate in find_active_gates(spec, status)
-    )
-
-
-def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
-    """Return None for a gate that counts labels as they arrive, without the pair log.
-
-    Accuracy and MeanAbsoluteError do so if the objective is unknown, or if they began that way.
-    """
-    if not can_tally(gate):
-        return None
-    evidence, objective = get_gate_state(gate, status).evidence, status.objective
-    is_required = gate.metric in PAIRED_ONLY or gate.labels or evidence.paired
-    if not is_required and (objective is None or evidence.samples or evidence.pairs.unlabelled):
-        return None
-    is_numeric = gate.metric in {*ERROR_METRICS, Metric.PREDICTED_TOTAL}
-    known = objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
-    cap = known.error_cap if gate.metric is Metric.MEAN_SQUARED_ERROR else None
-    return TallyQuery(
-        is_numeric=known.goal == AMOUNT,
-        is_multiclass=known.positive is None,
-        positive=gate.positive or known.positive,
-        only_positive_class=gate.positive is not None,
-        costs=_costs(gate),
-        error_cap=_highest_error(gate) or cap,
-        default_label=gate.labels.default if gate.labels else None,
-        matches_flags=status.has_accepted(gate.name, Concern.FLAGS_MOVED),
-    )
-
-
 def adapts_maturity(gate: Gate) -> bool:
     """Return whether this is the built-in gate on split traffic, which has no `labels.maturity`."""
     is_split = gate.comparison is Comparison.RELATIVE
     return is_split and gate.metric in LABEL_METRICS and gate.labels is None
-
-
-def _is_only_mirrored(spec: Spec, status: Status, judged: Revision) -> bool:
-    """Return whether the candidate serves no clients. Only the routes show this on all engines.
-
-    Mirroring comes before the first weight. The candidate serves clients from the pass in which the
-    router reports that weight, and later weights do not change this.
-    """
-    if status.phase is Phase.BAKING:
-        return False
-    if not status.routing.routes.weights.get(judged.name):
-        return True
-    had_users = any(step.set_weight for step in spec.strategy.plan[: status.step])
-    return status.steady_since is None and not had_users
-
-
-def _kpi(gate: Gate) -> Kpi | None:
-    kpi = gate.kpi
-    return None if kpi is None else Kpi(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest)
-
-
-def _counters(gate: Gate) -> Counters | None:
-    pair = gate.counters
-    return None if pair is None else Counters(bad=pair.bad, total=pair.total, label=pair.label)
-
-
-def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
-    """Return the gates to query now.
-
-    Gates are queried before the candidate's first request, so that their cursors precede it. During
-    a bake only the new stable serves, so comparisons and SampleRatio stop. The built-in quality
-    guardrail continues, because labels for the canary's predictions may still arrive. No gate is
-    queried during a preview. Paired gates continue during the follow-up.
-    """
-    followed = tuple(g for g in spec.gates if status.follow_up and _build_tally_query(g, status))
-    if status.phase is Phase.BAKING:
-        return followed + tuple(
-            gate
-            for gate in spec.gates
-            if (gate.comparison is Comparison.ABSOLUTE and gate.metric is not Metric.SAMPLE_RATIO)
-            or adapts_maturity(gate)
-        )
-    return spec.gates if status.on_trial and not status.is_previewing else followed
 
 
 def find_missing_sources(spec: Spec, windows: Iterable[Window]) -> dict[str, str]:

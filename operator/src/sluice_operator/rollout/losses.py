@@ -4,6 +4,7 @@ from sluice_core.phase import Outcome
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.pair_evidence import Concern, PairEvidence
 from sluice_operator.rollout.status import GateState, Losses, Status
 
 _DIGITS = 6
@@ -21,7 +22,7 @@ def get_earlier_loss(status: Status, name: str, state: GateState) -> float:
 def compute_losses(status: Status, outcome: Outcome) -> Losses:
     """Return the losses of the model that is stable after the attempt. A gain pays them off."""
     if outcome is not Outcome.PROMOTED:
-        return _get_stable_losses(status)
+        return _get_recorded_losses(status)
     if status.going_back:
         return next((one.losses for one in status.history if one.revision == status.candidate), ())
     losses = dict(_get_stable_losses(status))
@@ -30,12 +31,26 @@ def compute_losses(status: Status, outcome: Outcome) -> Losses:
         if paired and status.has_accepted(name):
             losses.pop(_name_unit(state.test), None)
         elif paired and state.evidence.verdict is Verdict.SAFE:
-            losses[_name_unit(state.test)] = round(paired.earlier_loss + paired.loss, _DIGITS)
+            losses[_name_unit(state.test)] = _add_up(paired)
     return tuple((metric, loss) for metric, loss in sorted(losses.items()) if loss > 0)
 
 
 def _get_stable_losses(status: Status) -> Losses:
+    """Return the recorded losses, or the current estimates if labels overturned the promotion."""
+    losses = dict(_get_recorded_losses(status))
+    if status.follow_up and status.follow_up.overturned:
+        for gate in status.follow_up.gates.values():
+            if (paired := gate.state.evidence.paired) and set(gate.ignored) <= {Concern.WITHDRAWN}:
+                losses[_name_unit(gate.state.test)] = _add_up(paired)
+    return tuple((metric, loss) for metric, loss in losses.items() if loss > 0)
+
+
+def _get_recorded_losses(status: Status) -> Losses:
     return status.history[-1].losses if status.history else ()
+
+
+def _add_up(paired: PairEvidence) -> float:
+    return round(paired.earlier_loss + paired.loss, _DIGITS)
 
 
 def _name_unit(test: GateHypotheses) -> str:

@@ -17,6 +17,7 @@ from sluice_operator.message import Message
 from sluice_operator.rollout.concerns import find_concerns, format_concerns
 from sluice_operator.rollout.gates import (
     adapts_maturity,
+    can_tally,
     find_enforced_gates,
     get_gate_state,
     get_verdict,
@@ -28,6 +29,7 @@ from sluice_operator.rollout.users import DOMINANT_USER, is_dominated
 
 JUDGED_CODES = frozenset({"QualitySafe", "QualityHarm"})
 _NOT_JUDGED = "prediction quality was not judged"
+_UNCHECKED = " (selective labels were not checked for, because the objective was unknown)"
 _COLUMNS_UNKNOWN = (
     "the candidate's segment columns are unknown, because its interface is unreadable"
 )
@@ -45,7 +47,7 @@ def assess_quality(
     """Return what the gates of this attempt have proven about prediction quality."""
     gates = find_quality_gates(spec)
     if concerns := find_concerns(spec, status, Concern.SUSPECTED):
-        return Message("QualityTradeOff", format_concerns(status, concerns))
+        return Message("QualityTradeOff", format_concerns(status.gates, concerns))
     states = {gate.name: get_gate_state(gate, status) for gate in _select_main(gates, status)}
     verdicts = {name: state.evidence.verdict for name, state in states.items()}
     is_unread = comparison is not None and bool(comparison.unknown) and not comparison.task
@@ -60,9 +62,15 @@ def assess_quality(
         return Message("QualityHarm", f"gate {harm[0]} proved that predictions are worse{where}")
     if safe := [name for name, verdict in verdicts.items() if verdict is Verdict.SAFE]:
         text = f"gate {safe[0]} proved that prediction quality is within its margin"
+        text += _UNCHECKED if _assumes_random_labels(spec.gate(safe[0]), states[safe[0]]) else ""
         text += f", after a user accepted {', '.join(status.accepted)}" if status.accepted else ""
         return Message("QualitySafe", _add_gaps(text, [states[name] for name in safe], unknown))
     return _explain_no_verdict(states, unknown)
+
+
+def _assumes_random_labels(gate: Gate, state: GateState) -> bool:
+    """Return whether a Paired gate counts labels as they arrive, for want of an objective."""
+    return can_tally(gate) and state.evidence.paired is None
 
 
 def _select_main(gates: tuple[Gate, ...], status: Status) -> list[Gate]:

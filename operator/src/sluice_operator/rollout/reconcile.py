@@ -29,9 +29,10 @@ from sluice_operator.rollout.engine_failure import (
     add_engine_failure,
     build_engine_failure,
 )
+from sluice_operator.rollout.follow_up import build_follow_up_queries
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
-from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.interfaces import Clients
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.rules.clearance import find_permitted_traffic
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
@@ -131,9 +132,10 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     spec = fill_gate_defaults(spec, clients.builtin_metrics, before)
     queries = build_queries(spec, replace(before, objective=objective))
     names = {gate.name for gate in own.gates}
+    asked = (*queries, *build_follow_up_queries(before))
     windows = tuple(  # a candidate does not wait for the source of a built-in gate
         one if one.gate in names else replace(one, away=False)
-        for one in clients.evidence.windows(before.deployment, queries)
+        for one in clients.evidence.windows(before.deployment, asked)
     )
     seen = Observation(
         now=clients.clock(),

@@ -15,6 +15,7 @@ from sluice_core.types import (
     ActionVerb,
     Cohort,
     DesiredTraffic,
+    GateQuery,
     ModelComparison,
     Revision,
     UserTraffic,
@@ -136,14 +137,28 @@ class Attempt:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class FollowedGate:
+    """A gate of a promotion that keeps counting while later attempts use the spec's gates."""
+
+    query: GateQuery
+    state: GateState
+    ignored: tuple[Concern, ...] = ()
+    """The concerns that a user has accepted, or on which the promotion did not depend."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FollowUp:
     """The time after a promotion in which labels for its shadow still count."""
 
     baseline: str
     """The revision that the stable one replaced."""
+    attempt: int
+    """The attempt that ended with the promotion."""
     until: datetime
     overturned: str = ""
     """How these labels contradict the promotion."""
+    gates: Mapping[str, FollowedGate] = field(default_factory=dict)
+    """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -201,6 +216,8 @@ class Status:
     objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = None
     """The attempt's objective, which also applies while the interfaces cannot be read."""
     follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
+    previous_follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
+    """The follow-up of `previous`, which resumes if the bake restores that revision."""
     preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
     pause: Pause | None = None
     waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
@@ -287,9 +304,14 @@ class Status:
         return self.stable if self.phase is Phase.BAKING else self.candidate
 
     @property
+    def is_following(self) -> bool:
+        """Whether `gates` are those of a promotion whose labels still count."""
+        return self.follow_up is not None and self.follow_up.attempt == self.attempt
+
+    @property
     def evidence_revision(self) -> Revision | None:
         """The revision for which gates collect evidence, including during a follow-up."""
-        return self.judged_revision or (self.stable if self.follow_up else None)
+        return self.judged_revision or (self.stable if self.is_following else None)
 
     def has_accepted(self, gate: str, *concerns: Concern) -> bool:
         """Return whether a user has accepted one of these concerns, by default any proven one."""
@@ -345,4 +367,22 @@ def map_texts(status: Status, convert: Callable[[str, str], str]) -> Status:
             replace(past, cause=convert(f"history.{index}", past.cause))
             for index, past in enumerate(status.history)
         ),
+    )
+
+
+def map_gate_states(status: Status, convert: Callable[[GateState], GateState]) -> Status:
+    """Return the status with the state of every gate converted, including followed gates."""
+
+    def convert_followed(follow_up: FollowUp) -> FollowUp:
+        gates = {
+            key: replace(one, state=convert(one.state)) for key, one in follow_up.gates.items()
+        }
+        return replace(follow_up, gates=gates)
+
+    return replace(
+        status,
+        gates={name: convert(state) for name, state in status.gates.items()},
+        follow_up=status.follow_up and convert_followed(status.follow_up),
+        previous_follow_up=status.previous_follow_up
+        and convert_followed(status.previous_follow_up),
     )

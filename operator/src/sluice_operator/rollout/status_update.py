@@ -45,8 +45,9 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     status = assign_columns(spec, status, seen.comparison, seen.now)
     for window in seen.windows:
         added = _add_window(spec, status, window, seen)
-        is_idle = status.follow_up and not status.judged_revision
-        status = status if is_idle and not has_news(status, added, window) else added
+        old, new = status.gates.get(window.gate), added.gates.get(window.gate)
+        is_idle = status.is_following and not status.judged_revision
+        status = status if is_idle and not has_news(old, new, window) else added
     status = replace(
         apply_user_traffic(before, status, seen),
         stable_away=_is_stable_down(status, seen),

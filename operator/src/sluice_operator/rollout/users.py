@@ -34,7 +34,7 @@ def apply_user_traffic(before: Status, status: Status, seen: Observation) -> Sta
         seen: The observation of this pass.
     """
     users = seen.users or find_user_traffic(before)
-    if users is None or not seen.windows:
+    if users is None or not any(window.gate in status.gates for window in seen.windows):
         return status
     by_user = {window.gate for window in seen.windows if window.by_user}
     by_user |= {name for name, state in before.gates.items() if state.by_user}

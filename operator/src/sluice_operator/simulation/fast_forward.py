@@ -13,7 +13,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import GateQuery, Observation, Window
 
 from sluice_operator.rollout.decide import apply_rules
-from sluice_operator.rollout.gates import build_queries
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.reconcile import (
     DesiredState,
     Intervals,

@@ -1,7 +1,7 @@
 """Runs a rollout through the real rules, with Paired gates that judge given rows."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.v1alpha1 import Spec
@@ -11,6 +11,7 @@ from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Wi
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.objective import AMOUNT
 from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
@@ -30,6 +31,8 @@ class ShadowRollout:
         self.seconds = 0
         """The time since the latest candidate started."""
         self._world = World()
+        self._logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
+        """The pairs of each candidate, and when it started."""
         self._log: SimulatedPairLog | None = None
         task = REGRESSION if objective.goal == AMOUNT else CLASSIFICATION
         self.comparison = ModelComparison(task=task, objective=objective)
@@ -50,9 +53,8 @@ class ShadowRollout:
         """Start the rollout of a new candidate."""
         model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
         self.spec = self.spec.model_copy(update={"model": model})
-        self._log, self.seconds = None, 0
-        self._pass()  # the previous follow-up must not read the new rows
-        self._log = SimulatedPairLog(pairs)
+        self._log, self.seconds = SimulatedPairLog(pairs), 0
+        self._logs[build_revision("model", self.spec).name] = self._log, self._world.now
         self._settle()
 
     def advance(self, seconds: int) -> None:
@@ -64,16 +66,21 @@ class ShadowRollout:
         self._settle()
 
     def act(self, verb: ActionVerb) -> None:
-        """Execute a user's action on the judged revision."""
-        revision = self.status.evidence_revision
+        """Execute a user's action on the judged revision, or else on stable."""
+        revision = self.status.judged_revision or self.status.stable
         assert revision is not None
         self._pass(Action(id=f"{len(self.passes):09}", verb=verb, revision=revision.name))
         self._settle()
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`."""
-        log = self._log
-        return tuple(log.window(one, self.seconds) for one in questions if log and one.tally)
+        return tuple(map(self._read, (one for one in questions if one.tally)))
+
+    def _read(self, query: GateQuery) -> Window:
+        if query.candidate not in self._logs:
+            return query.no_data("the revision has no pairs")
+        log, start = self._logs[query.candidate]
+        return log.window(query, int((self._world.now - start).total_seconds()))
 
     def format_query(self, question: GateQuery) -> str:
         """Return "", because there is no query language."""

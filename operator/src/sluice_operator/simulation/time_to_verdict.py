@@ -22,11 +22,11 @@ from sluice_operator.judge.update import update
 from sluice_operator.rollout.gate_defaults import fill_gate, fill_gate_defaults
 from sluice_operator.rollout.gates import (
     build_hypotheses,
-    build_queries,
     can_tally,
     create_gate_states,
     find_time_limit,
 )
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.segment_columns import remove_segments
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status

@@ -11,7 +11,8 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.judge.update import problem_of
 from sluice_operator.rollout.conditions import build_attempt_conditions
-from sluice_operator.rollout.gates import build_queries, create_gate_states, format_findings
+from sluice_operator.rollout.gates import create_gate_states, format_findings
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.status_update import update_status
 from support.ledger.rows import served
 from support.ledger.world import Hands

@@ -110,14 +110,14 @@ def test_the_sums_depend_on_neither_order_nor_restarts_nor_earlier_labels(world,
 
 def test_a_maturity_beyond_the_retention_is_reported(ledger):
     class ShortRetention:
-        last_arrival = ledger.last_arrival
+        last_arrival, put_document = ledger.last_arrival, ledger.put_document
 
         def query(self, query):
             return replace(ledger.query(query), retention_seconds=30 * 86_400)
 
     query = replace(QUERY, maturity=timedelta(days=60))
     (window,) = LedgerEvidence(ShortRetention).windows(NAME, (query,))
-    assert "at least 61 days" in window.error
+    assert "period to 90 days" in window.error
 
 
 def test_a_trade_off_and_its_acceptance_survive_restarts_and_replay(laptop, ledger):
@@ -148,6 +148,23 @@ def test_corrections_overturn_a_promotion_after_a_restart(laptop, world, ledger)
     assert find_quality(laptop) == "VerdictOverturned"
     assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
     assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, ledger):
+    start(laptop, ACCURACY)
+    predict(ledger, pairs := binary(noise=3))
+    label(ledger, pairs.predictions[1])
+    laptop.until(Phase.HEALTHY).run(1)
+    laptop.home.apply(wanted("3", **shadow_policy(ACCURACY)))
+    laptop.until(Phase.SHADOWING).run(2).restart()
+    laptop.ask(ActionVerb.ABORT, "3")
+    laptop.until(Phase.ROLLED_BACK).run(2).restart()
+    label(ledger, pairs.labels)
+    laptop.run(2).restart()
+    assert CANDIDATE in laptop.run(2).status.follow_up.overturned
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
+    assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
 
 
 def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):

@@ -10,7 +10,8 @@ from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, ModelComparison, Pairs, Window
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates
-from sluice_operator.rollout.gates import build_queries, create_gate_states
+from sluice_operator.rollout.gates import create_gate_states
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status_update import update_status
 from support.rollout.specs import CANDIDATE, STABLE, sight, spec, status, window

@@ -5,7 +5,8 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.types import Arm, Cohort, Counters, Kpi, KpiSums, Observation, Window
-from sluice_operator.rollout.gates import build_queries, create_gate_states, get_gate_state
+from sluice_operator.rollout.gates import create_gate_states, get_gate_state
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.status_update import MIN_MATURED, update_status
 from support.rollout.specs import NOW, serving, spec, status
 from support.rollout.texts import assert_coded

@@ -7,9 +7,7 @@ from sluice_core.types import GateQuery, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.rollout import gates
 from sluice_operator.rollout.gates import (
-    build_queries,
     create_gate_states,
-    find_active_gates,
     find_awaited_gates,
     find_harmful_gate,
     find_missing_sources,
@@ -18,6 +16,7 @@ from sluice_operator.rollout.gates import (
     get_gate_state,
     get_verdict,
 )
+from sluice_operator.rollout.queries import build_queries, find_active_gates
 from sluice_operator.rollout.status import GateState
 from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
 

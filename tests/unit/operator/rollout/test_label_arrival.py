@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from sluice_core.types import ActionVerb, Verdict
+from sluice_operator.rollout.conditions import build_attempt_conditions
 from sluice_operator.rollout.quality import assess_quality
 from support.rollout.pairs import (
     ACCURACY,
@@ -13,9 +14,11 @@ from support.rollout.pairs import (
     DAY,
     DETECTION,
     HOUR,
+    MANY_CLASSES,
     Rollout,
     amounts,
     binary,
+    build_pairs,
     delay,
     shadow_policy,
 )
@@ -141,8 +144,28 @@ def test_a_late_class_is_judged_on_the_periods_that_are_complete(late, flags):
 
 def test_provisional_labels_count_once_they_are_older_than_any_correction():
     pairs = binary(flags=0.3)
-    provisional = replace(delay(pairs, ALL, 0.7 * HOUR), provisional=np.full(8_000, "0"))
+    provisional = replace(delay(pairs, ALL, 0.35 * HOUR), provisional=np.full(8_000, "0"))
     assert Rollout(provisional, ACCURACY, CLASSIFY).outcome == "RolledBack"
+
+
+@pytest.mark.parametrize(("flags", "outcome"), [(0.5, "RolledBack"), (1, "Healthy")])
+def test_the_first_corrections_do_not_make_the_other_labels_final(flags, outcome):
+    pairs = binary(flags=flags)
+    delays = np.random.default_rng(0).uniform(15 * DAY, 30 * DAY, len(pairs.labels))
+    pairs = replace(delay(pairs, ALL, delays), provisional=np.full(len(delays), "0"))
+    rollout = Rollout(pairs, ACCURACY, CLASSIFY)
+    rollout.wait(15 * DAY - HOUR)
+    for _ in range(8):
+        assert rollout.wait(6 * HOUR).wait(600).evidence.samples == 0
+    assert rollout.wait(44 * DAY).outcome == outcome
+
+
+def test_a_guardrail_that_loses_its_proof_needs_no_acceptance():
+    pairs = correct_later(binary(), 2 * DAY)
+    rollout = Rollout(pairs, ACCURACY | {"minSamples": 10_000}, CLASSIFY)
+    assert rollout.status.gates["probabilities"].evidence.verdict is Verdict.SAFE
+    assert rollout.wait(2 * DAY).status.gates["probabilities"].evidence.paired.concern
+    assert rollout.outcome == "Shadowing"
 
 
 def test_corrections_withdraw_safe_in_a_later_step():
@@ -153,6 +176,23 @@ def test_corrections_withdraw_safe_in_a_later_step():
     assert (rollout.status.weight, rollout.evidence.verdict) == (10, Verdict.SAFE)
     rollout.wait(2 * DAY)
     assert (rollout.outcome, rollout.evidence.verdict) == ("Overturned", Verdict.INCONCLUSIVE)
+
+
+@pytest.mark.parametrize("variant", ["segments", "users", "classes"])
+def test_a_correction_withdraws_safe_at_the_next_check(variant):
+    pairs, gate, objective, rows = binary(flags=1.3), ACCURACY, CLASSIFY, np.arange(8_000)
+    if variant == "segments":
+        pairs = replace(pairs, segments={"region": np.where(rows % 2, "north", "south")})
+        gate = gate | {"by": ["region"]}
+    elif variant == "users":
+        pairs = replace(pairs, users=rows // 2 % 32 + 1)
+    else:
+        kinds = np.array(["1", "2", "3"])[rows % 3]
+        split = (np.where(one == "1", kinds, "0") for one in (pairs.predictions, pairs.labels))
+        pairs, objective = build_pairs(*split), MANY_CLASSES
+    rollout = Rollout(correct_later(pairs, DAY), gate, objective, then=CANARY)
+    assert rollout.evidence.verdict is Verdict.SAFE
+    assert rollout.wait(DAY).outcome == "Overturned"
 
 
 def test_a_few_corrections_leave_a_proof_intact():
@@ -186,6 +226,46 @@ def test_lost_evidence_does_not_restore_an_overturned_promotion():
     rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY).wait(3 * DAY)
     rollout.memory.status = replace(rollout.status, gates={})
     assert rollout.wait(DAY).status.follow_up.overturned
+
+
+def start_next_attempt(**policy):
+    """Promote a model that later corrections prove worse, and start another shadow."""
+    rollout = Rollout(correct_later(binary(flags=2), 10 * DAY), ACCURACY, CLASSIFY, **policy)
+    return rollout.wait(5 * DAY), rollout.status.stable.name
+
+
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_labels_overturn_a_promotion_during_and_after_the_next_attempt(is_aborted):
+    rollout, promoted = start_next_attempt()
+    rollout.submit(delay(binary(), ALL))
+    if is_aborted:
+        rollout.act(ActionVerb.ABORT)
+    assert not rollout.wait(DAY).status.follow_up.overturned
+    assert f"the promotion of {promoted}" in rollout.wait(5 * DAY).status.follow_up.overturned
+    assert (rollout.reasons.count("VerdictOverturned"), rollout.evidence.samples) == (1, 0)
+
+
+@pytest.mark.parametrize(("verb", "stays"), [(ActionVerb.UNDO, False), (ActionVerb.ACCEPT, True)])
+def test_an_overturned_promotion_outlasts_an_attempt_that_is_rolled_back(verb, stays):
+    rollout, promoted = start_next_attempt()
+    assert rollout.wait(6 * DAY).submit(binary(flags=2)).outcome == "RolledBack"
+    (judged,) = build_attempt_conditions(rollout.passes[-1].spec, rollout.status, None)
+    assert (judged.status, judged.reason) == (False, "VerdictOverturned")
+    rollout.act(verb)
+    assert (rollout.status.stable.name == promoted, rollout.status.follow_up) == (stays, None)
+
+
+def test_the_successor_of_an_overturned_model_must_regain_its_loss():
+    rollout, _ = start_next_attempt()
+    rollout.wait(16 * DAY).submit(binary())
+    assert (rollout.outcome, rollout.evidence.paired.concern) == ("TradeOff", "CumulativeLoss")
+
+
+def test_the_follow_up_resumes_if_the_bake_restores_its_model():
+    rollout, promoted = start_next_attempt(bake="1h")
+    assert rollout.submit(binary()).outcome == "Baking"
+    rollout.act(ActionVerb.UNDO)
+    assert f"the promotion of {promoted}" in rollout.wait(6 * DAY).status.follow_up.overturned
 
 
 def test_the_follow_up_ends_after_90_days():

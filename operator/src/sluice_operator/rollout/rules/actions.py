@@ -148,17 +148,19 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
 
 def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
     if status.follow_up and status.follow_up.overturned and _targets_stable(status, action):
-        concerns, status = find_contradictions(spec, status), replace(status, follow_up=None)
+        concerns, found = find_contradictions(spec, status)
+        after = accept_concerns(status, concerns) if status.is_following else status
+        after = replace(after, follow_up=None)
     elif not _targets_candidate(status, action):
         return None
-    elif not (
-        concerns := find_concerns(spec, status, Concern.SUSPECTED) or find_concerns(spec, status)
-    ):
+    elif concerns := find_concerns(spec, status, Concern.SUSPECTED) or find_concerns(spec, status):
+        after, found = accept_concerns(status, concerns), format_concerns(status.gates, concerns)
+    else:
         why = Message("NothingToAccept", "is not possible: no gate reports a trade-off")
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
-    cause, found = _format_cause(action), format_concerns(status, concerns)
+    cause = _format_cause(action)
     message = Message("Accepted", f"{cause}; {found}", gates=tuple(concerns), detail=cause)
-    return with_event(accept_concerns(status, concerns), seen.now, "Accepted", message)
+    return with_event(after, seen.now, "Accepted", message)
 
 
 def resume_rollout(status: Status, seen: Observation, message: str) -> RuleResult:

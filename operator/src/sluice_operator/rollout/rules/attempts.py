@@ -8,6 +8,7 @@ from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Observation, Revision
 
 from sluice_operator.message import Message
+from sluice_operator.rollout.follow_up import detach_follow_up
 from sluice_operator.rollout.gates import create_gate_states, find_missing_sources
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.promotion import start_promotion
@@ -161,7 +162,8 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         new_inputs=(),
         accepted=(),
         objective=None,
-        follow_up=None,
+        follow_up=detach_follow_up(spec, status),
+        previous_follow_up=None,
         gates=create_gate_states(spec),
         blind_since=None,
         unready_since=None,

@@ -56,6 +56,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         mirror=0,
         going_back=False,
         follow_up=start_follow_up(status, seen.now),
+        previous_follow_up=status.follow_up if baking else None,
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(
             status, seen.now, Outcome.PROMOTED, cause, spec.revision_history_limit
@@ -92,7 +93,9 @@ def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
             seconds=seconds,
         )
         return stay(status, message)
-    over = replace(enter_phase(status, Phase.HEALTHY, seen.now), previous=None)
+    over = replace(
+        enter_phase(status, Phase.HEALTHY, seen.now), previous=None, previous_follow_up=None
+    )
     message = Message(
         "BakeEnded",
         "The bake period ended; the previous revision is no longer needed for a rollback",

@@ -56,7 +56,6 @@ def start_rollback(status: Status, now: datetime, outcome: Outcome, cause: str) 
         mirror=0,
         pause=None,
         waiting=None,
-        follow_up=None,
         retreat=PendingRollback(outcome=outcome, cause=cause),
         unready_since=None,
         drift_since=None,
@@ -73,6 +72,8 @@ def undo_promotion(
         stable=status.previous,
         candidate=status.stable,
         previous=None,
+        follow_up=status.previous_follow_up,
+        previous_follow_up=None,
         history=status.history[:-1],
     )
     return start_rollback(swapped, now, outcome, cause)

@@ -36,7 +36,7 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
         return resume_rollout(status, seen, resolved)
     is_withdrawn = Concern.WITHDRAWN in concerns.values()
     wanted = PauseReason.OVERTURNED if is_withdrawn else PauseReason.TRADE_OFF
-    found, name = format_concerns(status, concerns), status.deployment
+    found, name = format_concerns(status.gates, concerns), status.deployment
     text = (
         f"Paused, because {found}. Run `sluice rollout accept {name}` to continue with this"
         f" candidate, or `sluice rollout abort {name}`"

@@ -21,7 +21,7 @@ from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import get_code
 from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.decide import RULES
-from sluice_operator.rollout.gates import build_queries
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status import GateState

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import dropwhile
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
@@ -120,7 +121,8 @@ def describe_proven_safety(gate: Gate, state: GateState) -> str:
 def find_overturned(events: Iterable[tuple[str, str]]) -> str:
     """Return how late labels contradict a promotion, given its events' reasons and messages."""
     finding = ""
-    for reason, message in events:
+    # Findings before the promotion are about the model that it replaced.
+    for reason, message in dropwhile(lambda event: event[0] != "Promoted", events):
         if reason == OVERTURNED:
             finding = _UNDO_ADVICE.sub("", message)
         elif reason == "VerdictRestored":

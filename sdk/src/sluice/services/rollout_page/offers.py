@@ -147,7 +147,7 @@ def _check_concerns(body: Object, status: Status, verb: ActionVerb) -> bool | No
     is_held = status.pause is not None and status.pause.reason in CONCERN_PAUSES
     if verb is not ActionVerb.ACCEPT:
         return False if verb is ActionVerb.RESUME and is_held else None
-    if status.follow_up:
+    if status.follow_up and not status.on_trial:
         return bool(status.follow_up.overturned)
     return is_held or bool(status.pause and _list_concerned(body, status))
 
@@ -211,7 +211,7 @@ def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model:
     is_step_pause = status.pause is not None and status.pause.reason is PauseReason.STEP
     if verb in ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):
         return _describe_next_step(spec, status, model)
-    if verb is ActionVerb.ACCEPT and status.follow_up:
+    if verb is ActionVerb.ACCEPT and status.follow_up and not status.on_trial:
         return f"{model} stays stable, and later labels no longer count for its promotion."
     restored = _name(status.previous or find_previous_stable(status))
     return {

@@ -233,7 +233,7 @@ def explain_moment(record: AttemptRecord, at: datetime) -> list[dict[str, Any]]:
 def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> AttemptRecord:
     """Return the record of an attempt that has been replayed completely."""
     judging = [one for one in replay if one.decision.status.judged_revision] or replay
-    polls = [one for one in replay if one.seen.windows] or judging
+    polls = [one for one in replay if one.seen.windows and one.before.evidence_revision] or judging
     status = judging[-1].decision.status
     latest = next(
         (one for one in replay[::-1] if one.decision.status.evidence_revision), judging[-1]
