@@ -2,6 +2,7 @@
 
 from sluice_core.api.metric import METRICS, PAIRED_ONLY
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_operator.judge.pairs.recall import HALF, MANY_TIMES, SLACK, compute_flag_limits
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses
@@ -9,8 +10,6 @@ from sluice_operator.rollout.gates import build_hypotheses
 ANY_AMOUNT = " (even slightly)"
 """Qualifies a hypothesis of harm that has no tolerance."""
 _EXAMPLE_SHARES = (0.5, 0.1)
-_HALF, _LEAST_FLAG_MARGIN = 0.5, 0.05
-"""Source: the limits of `judge.pairs.recall.Detection`."""
 
 
 def describe_harm(gate: Gate) -> str:
@@ -35,8 +34,8 @@ def describe_safety(gate: Gate) -> str:
         case Metric.DETECTION:
             return (
                 f"{within if gate.margin else 'has a higher recall than stable'}, and flags less"
-                f" than {1 + 2 * _get_flag_margin(gate):g} times as many rows, or proportionally"
-                " more with a higher recall"
+                f" than {compute_flag_limits(gate.margin).safe:g} times as many rows, or"
+                " proportionally more with a higher recall"
             )
         case Metric.PREDICTED_TOTAL:
             return f"{within}, or adds less than that to stable's distance from the true total"
@@ -53,23 +52,20 @@ def describe_trade_off(gate: Gate) -> str:
         return f"{_describe(gate, 'more', gate.margin)}, and no labels justify that"
     if gate.metric is not Metric.DETECTION:
         return ""
-    margin = _get_flag_margin(gate)
+    limits = compute_flag_limits(gate.margin)
     return (
-        f"loses recall and flags less than {max(1 - 1.5 * margin, 0):g} times as many rows, or"
-        f" flags more than {1 + margin:g} times as many without a matching gain in recall"
+        f"loses recall and flags less than {max(limits.fewer, 0):g} times as many rows, or flags"
+        f" more than {limits.more:g} times as many without a matching gain in recall, or more than"
+        f" {MANY_TIMES:g} times as many"
     )
 
 
 def _describe_detection_harm(gate: Gate) -> str:
     tolerance = build_hypotheses(gate).tolerance
-    lost, flags = _describe(gate, "more", tolerance), 1 - 2 * _get_flag_margin(gate)
-    if tolerance < _HALF and flags > 0:
+    lost, flags = _describe(gate, "more", tolerance), compute_flag_limits(gate.margin).harm
+    if tolerance < HALF and flags > 0:
         lost += f" while it flags over {flags:g} times as many rows, or halves the recall"
     return f"{lost}, or halves the precision without a clear gain in recall"
-
-
-def _get_flag_margin(gate: Gate) -> float:
-    return max(gate.margin, _LEAST_FLAG_MARGIN)
 
 
 def describe_segment_harm(gate: Gate, segment: SegmentFinding) -> str:
@@ -120,7 +116,7 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     own: dict[tuple[Metric, Comparison | None], str] = {
         (Metric.DETECTION, None): f"loses {percent}% of stable's recall{of_class}",
         (Metric.CLASS_RECALL, None): (
-            f"loses {percent}% of stable's recall, plus 5 points, in {classes}"
+            f"loses {percent}% of stable's recall, plus {100 * SLACK:g} points, in {classes}"
         ),
         (Metric.RANKING, None): f"loses {bound} of ROC AUC against stable on the same requests",
         (Metric.PREDICTED_TOTAL, None): f"moves the predicted total by {percent}%",
