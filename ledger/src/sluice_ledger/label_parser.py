@@ -76,8 +76,9 @@ class LabelParser:
 
     def find_class(self, label: str) -> str | None:
         """Return the class that a label denotes, spelled as in predictions, or None."""
-        named = self._named.get(label, self._named.get(label.strip()))
-        if named is not None:
+        if label in self._named:
+            return self._named[label]
+        if (named := self._named.get(label.strip())) is not None:
             return named
         number = parse_number(label)
         if number is None and self._are_truths:
@@ -181,8 +182,11 @@ def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
     A class that only one revision has is a valid label. The other revisions count as wrong.
     """
     asked = list(parsers)
-    if not asked or any(one is None or one.find_class(label) is not None for one in asked):
+    if not asked:
         return ""
+    for one in asked:  # faster than `any`, and this runs for each label
+        if one is None or one.find_class(label) is not None:
+            return ""
     classes = tuple(dict.fromkeys(text for one in asked if one for text in one.classes))
     if not classes:
         return f"label {label!r} {_explain_no_number(label)}"

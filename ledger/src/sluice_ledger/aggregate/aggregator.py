@@ -171,8 +171,8 @@ class Aggregator:
             return "erased"
         key = build_key((one.request_id, one.row))
         answers = self._existing.answers.get(key, {})
-        parsers = [self._tally.find_parser(by, answer) for by, answer in answers.items()]
         answered_by = [(answer.deployment, by) for by, answer in answers.items()]
+        parsers = list(map(self._existing.parsers.get, answered_by))
         refusal = find_refusal(one, index, parsers, answered_only=self._answered_only)
         if refusal and not any(self._is_lacked(one.label, by) for by in answered_by):
             self._refused.append(refusal)

@@ -224,6 +224,9 @@ class CohortKey(NamedTuple):
     seen: int
 
 
+build_cohort: Callable[[Iterable[object]], CohortKey] = partial(tuple.__new__, CohortKey)
+
+
 class PairSegment(NamedTuple):
     """One segment of the pairs of two revisions, by the tags of the first."""
 
@@ -314,7 +317,8 @@ class CommitRows:
         return [
             (number, one.request_id, one.row, one.label, one.at, one.by)
             for number, one in self.labels
-            if number > self.impossible.get(RowKey(one.request_id, one.row), 0)
+            if not self.impossible
+            or number > self.impossible.get(RowKey(one.request_id, one.row), 0)
         ]
 
     def list_event_rows(self) -> list[tuple[object, ...]]:

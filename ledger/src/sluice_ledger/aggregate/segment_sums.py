@@ -14,6 +14,7 @@ from sluice_ledger.aggregate.commit_rows import (
     PairSegment,
     PairSum,
     SegmentRows,
+    build_cohort,
 )
 
 Pair = Mapping[str, Answer]
@@ -22,7 +23,7 @@ Pair = Mapping[str, Answer]
 
 def identify_cohort(revision: str, answer: Answer) -> CohortKey:
     """Return the cohort of a prediction."""
-    return CohortKey(answer.deployment, revision, answer.tick, answer.seen)
+    return build_cohort((answer.deployment, revision, answer.tick, answer.seen))
 
 
 def find_cohort_sums(rows: SegmentRows, revision: str, answer: Answer) -> list[CohortSum]:

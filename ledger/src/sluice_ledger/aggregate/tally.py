@@ -93,7 +93,8 @@ class Tally:
             for other, old in self.existing.answers.get(key, {}).items():
                 if old.deployment == new.deployment:
                     pair = _build_pair(new.deployment, other, revision)
-                    self._count_labelled_pair(pair, {other: old, revision: new}, label)
+                    two = {other: old, revision: new}
+                    self._count_labelled_pair(pair, two, label, self._outcome(pair, two, label))
         for event in self.existing.events_about.get(key, ()):
             self._join_event(revision, new, event, is_new=True)
 
@@ -101,14 +102,15 @@ class Tally:
         """Count the first label of a row."""
         self.existing.labels[key] = label
         answers = self.existing.answers.get(key, {})
-        for revision, answer in answers.items():
-            self._count_labelled(key, revision, answer, label)
-        for two in find_pairs(answers):
+        wrong = {by: self._count_labelled(key, by, one, label) for by, one in answers.items()}
+        for two in find_pairs(answers) if len(answers) > 1 else ():
             pair, day = identify_pair(two)
             self.rows.waiting[pair, day] -= 1
-            segment_sums.add_waiting(self.rows.segments, two, day, -1)
+            if two[pair.first].segments or two[pair.second].segments:
+                segment_sums.add_waiting(self.rows.segments, two, day, -1)
             self._log_label(pair, two, None, label)
-            self._count_labelled_pair(pair, two, label)
+            outcome = _OUTCOMES[wrong[pair.first], wrong[pair.second]]
+            self._count_labelled_pair(pair, two, label, outcome)
 
     def count_correction(self, key: RowKey, label: str) -> None:
         """Apply a corrected label to the counts, under their original sequence number."""
@@ -117,7 +119,8 @@ class Tally:
         for revision, answer in answers.items():
             self._correct_error(revision, answer, before, label)
             was, is_wrong = (self._is_wrong(revision, answer, one) for one in (before, label))
-            if not answer.mirrored and self._is_counted_by_class(revision, answer):
+            parser = self.find_parser(revision, answer)
+            if not answer.mirrored and self._is_counted_by_class(answer, parser):
                 self.rows.classes[identify_cohort(revision, answer), before, was] -= 1
                 self.rows.classes[identify_cohort(revision, answer), label, is_wrong] += 1
             if was == is_wrong:
@@ -166,27 +169,33 @@ class Tally:
         for total in find_cohort_sums(self.rows.segments, revision, answer):
             total.errors.append(error)
 
-    def _count_labelled(self, key: RowKey, revision: str, answer: Answer, label: str) -> None:
-        is_wrong = self._is_wrong(revision, answer, label)
-        self.rows.arms[answer.deployment, revision, is_wrong] += 1
-        if not answer.mirrored:
-            self.rows.completions.append(Completion(self.last, key, revision, answer, label))
-            cohort = identify_cohort(revision, answer)
-            self.rows.labelled[cohort, is_wrong] += 1
-            if self._is_counted_by_class(revision, answer):
-                self.rows.classes[cohort, label, is_wrong] += 1
-            for total in find_cohort_sums(self.rows.segments, revision, answer):
-                total.labelled += 1
-                total.wrong += is_wrong
-            if self._has_error(revision, answer):
-                error = compute_absolute_error(answer.prediction, label)
-                self._count_error(revision, answer, error)
+    def _count_labelled(self, key: RowKey, revision: str, answer: Answer, label: str) -> bool:
+        """Count a prediction with its label, and return whether it was wrong."""
+        rows, parser = self.rows, self.find_parser(revision, answer)
+        is_wrong = not is_right(answer.prediction, label, parser)
+        rows.arms[answer.deployment, revision, is_wrong] += 1
+        if answer.mirrored:
+            return is_wrong
+        rows.completions.append(Completion(self.last, key, revision, answer, label))
+        cohort = identify_cohort(revision, answer)
+        rows.labelled[cohort, is_wrong] += 1
+        if self._is_counted_by_class(answer, parser):
+            rows.classes[cohort, label, is_wrong] += 1
+        for total in find_cohort_sums(rows.segments, revision, answer):
+            total.labelled += 1
+            total.wrong += is_wrong
+        if _is_numeric(parser):
+            self._count_error(revision, answer, compute_absolute_error(answer.prediction, label))
+        return is_wrong
 
-    def _count_labelled_pair(self, pair: RevisionPair, two: dict[str, Answer], label: str) -> None:
-        outcome, errors = self._outcome(pair, two, label), self._pair_errors(pair, two, label)
+    def _count_labelled_pair(
+        self, pair: RevisionPair, two: dict[str, Answer], label: str, outcome: Outcome
+    ) -> None:
         self.rows.paired[pair, outcome] += 1
-        self.rows.pair_errors.setdefault(pair, []).extend(errors)
-        segment_sums.add_pair(self.rows.segments, two, outcome, errors)
+        if errors := self._pair_errors(pair, two, label):
+            self.rows.pair_errors.setdefault(pair, []).extend(errors)
+        if two[pair.first].segments or two[pair.second].segments:
+            segment_sums.add_pair(self.rows.segments, two, outcome, errors)
 
     def _count_pair(self, pair: RevisionPair, two: dict[str, Answer], label: str | None) -> None:
         rows, first, second = self.rows, two[pair.first], two[pair.second]
@@ -205,8 +214,7 @@ class Tally:
         if first.sequence > self.log_start or second.sequence > self.log_start:
             self.rows.pair_log[pair].append((self.last, first, second, before, label))
 
-    def _is_counted_by_class(self, revision: str, answer: Answer) -> bool:
-        parser = self.find_parser(revision, answer)
+    def _is_counted_by_class(self, answer: Answer, parser: LabelParser | None) -> bool:
         return answer.sequence > self.log_start and (parser is None or bool(parser.classes))
 
     def _join_event(
@@ -234,9 +242,7 @@ class Tally:
         return _OUTCOMES[fault, wrong]
 
     def _has_error(self, revision: str, answer: Answer) -> bool:
-        """Return whether the prediction is numeric, which is assumed if no classes are declared."""
-        parser = self.find_parser(revision, answer)
-        return parser is None or not parser.classes
+        return _is_numeric(self.find_parser(revision, answer))
 
     def _pair_errors(
         self, pair: RevisionPair, two: dict[str, Answer], label: str
@@ -247,6 +253,11 @@ class Tally:
             return ()
         error = compute_absolute_error(first.prediction, label)
         return ((error, compute_absolute_error(second.prediction, label)),)
+
+
+def _is_numeric(parser: LabelParser | None) -> bool:
+    """Return whether predictions are numeric, which is assumed if no classes are declared."""
+    return parser is None or not parser.classes
 
 
 def find_pairs(answers: dict[str, Answer]) -> Iterator[dict[str, Answer]]:
