@@ -57,8 +57,9 @@ image:
   pullPolicy: IfNotPresent
 # Settings of the ledger process.
 settings:
-  # Whole days to keep records, by day of arrival. Later labels match no prediction.
-  retentionDays: 30
+  # Whole days to keep records, by day of arrival. Later labels match no prediction. By default, 30
+  # days or 1.5 times the longest maturity of a gate, whichever is longer.
+  retentionDays: null
   # Maximum size of a request body.
   bodyBytes: 8388608
   # Memory limit for all request bodies. Further requests get 429 and `Retry-After`.

@@ -58,8 +58,8 @@ databases: [{name: ledger, existingSecret: ''}, {name: mlflow, existingSecret: '
 # Secret with the administrator's password in the key `password`. If empty, a password is generated
 # once and kept.
 existingSecret: ''
-# Server settings, as in postgresql.conf.
-settings: {shared_buffers: 128MB, max_connections: '100'}
+# Server settings, as in postgresql.conf. The locks suffice to restore a ledger of 90 days.
+settings: {shared_buffers: 128MB, max_connections: '100', max_locks_per_transaction: '128'}
 # Persistent storage, which is kept on uninstall.
 persistence:
   # Store data in a PersistentVolumeClaim. If false, the data is lost when the Pod is deleted.

@@ -112,6 +112,12 @@ def test_the_ledger_reads_its_defaults_from_the_chart() -> None:
     where = "postgresql+psycopg://ledger@stack-postgresql:5432/ledger?sslmode=prefer"
     assert read.database.get_secret_value() == where
     assert (read.port, read.body_bytes) == (8080, 8 << 20)
+    assert read.retention_days is None
+
+
+def test_the_ledger_reads_a_retention_period_that_is_set() -> None:
+    objects = rendered(profile("kind", "ledger.settings.retentionDays=30"))
+    assert ledger_settings(environment(objects, "sluice-ledger")).retention_days == 30
 
 
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:

@@ -56,8 +56,14 @@ class PostgresqlValues(Chart):
     existing_secret: Filled = ""
     """Secret with the administrator's password in the key `password`. If empty, a password is
     generated once and kept."""
-    settings: dict[str, str] = Field(default={"shared_buffers": "128MB", "max_connections": "100"})
-    """Server settings, as in postgresql.conf."""
+    settings: dict[str, str] = Field(
+        default={
+            "shared_buffers": "128MB",
+            "max_connections": "100",
+            "max_locks_per_transaction": "128",
+        }
+    )
+    """Server settings, as in postgresql.conf. The locks suffice to restore a ledger of 90 days."""
     persistence: Persistence = Persistence(size="10Gi")
     """Persistent storage, which is kept on uninstall."""
     resources: Resources = sized("250m", "384Mi", "2", "1Gi")

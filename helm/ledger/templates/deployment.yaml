@@ -48,7 +48,9 @@ spec:
             {{- end }}
             - {name: SLUICE_LEDGER_PORT, value: "8080"}
             {{- range $setting, $value := .Values.settings }}
+            {{- if not (kindIs "invalid" $value) }}
             - {name: SLUICE_LEDGER_{{ snakecase $setting | upper }}, value: {{ kindIs "float64" $value | ternary ($value | int64 | toString) (toString $value) | quote }}}
+            {{- end }}
             {{- end }}
           ports:
             - {name: http, containerPort: 8080}

@@ -140,7 +140,9 @@ class RetentionOut(_Said):
     """How long the service keeps records."""
 
     days: int
-    """The value of `SLUICE_LEDGER_RETENTION_DAYS`."""
+    """The guaranteed period: the value of `SLUICE_LEDGER_RETENTION_DAYS`, or else 30."""
+    is_extensible: bool = False
+    """Whether no period is set, so that the maturity of a gate can extend it."""
 
 
 class ArrivalOut(_Said):

@@ -121,9 +121,10 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
             StoreError: Nothing was stored. A retry may help.
         """
 
-    @abstractmethod
     def read_retention(self) -> timedelta | None:
         """Return how long predictions are kept, or None if that is unlimited or unknown."""
+        with self._snapshot() as snapshot:
+            return snapshot.read_retention()
 
     @abstractmethod
     def _snapshot(self) -> AbstractContextManager[Snapshot]:
@@ -146,11 +147,14 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         index.admit(links, {one.request_id for batch in batches for one in batch.records})
 
     def _report_expiry(
-        self, results: tuple[BatchResult, ...], has_expired: Callable[[timedelta], bool]
+        self, results: tuple[BatchResult, ...], find_period: Callable[[], timedelta | None]
     ) -> tuple[BatchResult, ...]:
-        """Add the retention period to the results whose unmatched records it can explain."""
-        period = self.read_retention() if any(one.unanswered for one in results) else None
-        if period is None or not has_expired(period):
+        """Add the retention period to the results whose unmatched records it can explain.
+
+        `find_period` returns None unless predictions may have expired.
+        """
+        period = find_period() if any(one.unanswered for one in results) else None
+        if period is None:
             return results
         return tuple(
             replace(one, retention_days=period.days) if one.unanswered else one for one in results

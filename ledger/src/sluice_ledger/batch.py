@@ -196,7 +196,7 @@ def explain_expiry(what: str, days: int) -> str:
     return (
         f"the ledger deletes predictions after {days} day{'s' * (days != 1)}, so {what} that arrive"
         f" later match nothing and never count; if your {what} take longer, raise the chart value"
-        " ledger.retentionDays, or run `sluice ledger retention DAYS` in local mode"
+        " ledger.settings.retentionDays, or run `sluice ledger retention DAYS` in local mode"
     )
 
 

@@ -263,12 +263,21 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         return self._get(api_types.ARRIVAL, api_types.ArrivalOut, {}).last
 
     def read_retention(self) -> timedelta:
-        """Return how long the service keeps predictions.
+        """Return the shortest time for which the service keeps predictions.
 
         Raises:
             StoreError: The service is unavailable.
         """
         return timedelta(days=self._get(api_types.RETENTION, api_types.RetentionOut, {}).days)
+
+    def read_retention_limit(self) -> timedelta | None:
+        """Return the service's retention period, or None if the maturity of a gate extends it.
+
+        Raises:
+            StoreError: The service is unavailable.
+        """
+        found = self._get(api_types.RETENTION, api_types.RetentionOut, {})
+        return None if found.is_extensible else timedelta(days=found.days)
 
     def conflicts(self) -> Conflicts:
         """Return the number of records that conflicted with stored ones.

@@ -59,6 +59,8 @@ class DocumentKind(StrEnum):
     """Why served features cannot be checked, as plain text. Named and written like `SKEW`."""
     LOG_CURSOR = "log-cursor"
     """How far the prediction log has been published. Named and written by its publisher."""
+    RETENTION = "retention"
+    """How long a gate waits for labels or events. Named by gate and written by the operator."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,9 @@ class PairLogPage:
     """The ledger's current tick."""
     retention_seconds: float | None = None
     """How long a prediction can receive a label, or None if there is no limit."""
+    marks: tuple[str, str] = ("", "")
+    """Identify the latest stored entry at the query's cursor and at this page's, if there is one.
+    If a cursor gets another mark later, the ledger was restored and has reused its numbers."""
     ticks: tuple[int, ...] = ()
     """The tick in which each pair got its second prediction."""
     delays: tuple[int, ...] = ()

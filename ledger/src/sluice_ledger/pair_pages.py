@@ -19,6 +19,7 @@ PAGE_ENTRIES = 20_000
 _LOG = f"FROM pair_log WHERE {OWNED} AND first = :first AND second = :second"
 _OLDEST = f"SELECT earliest {_LOG} ORDER BY sequence LIMIT 1"
 _SIZES = f"SELECT sequence, size {_LOG} AND sequence > :cursor ORDER BY sequence LIMIT :most"
+_MARK = f"SELECT sequence, known {_LOG} AND sequence <= :end ORDER BY sequence DESC LIMIT 1"
 _CHUNKS = (
     f"SELECT known, entries {_LOG} AND sequence > :cursor AND sequence <= :end ORDER BY sequence"
 )
@@ -50,6 +51,7 @@ def read_page(snapshot: Snapshot, values: Values) -> PairLogPage:
         has_more=has_more,
         tick=snapshot.tick,
         retention_seconds=retention.total_seconds() if retention else None,
+        marks=(_find_mark(snapshot, values, cursor), _find_mark(snapshot, values, end)),
         segments={column: tuple(names) for column, names in segments.items()},
         **_normalize(fields, PairSpelling(*parsers)),
     )
@@ -63,6 +65,11 @@ def _find_end(snapshot: Snapshot, values: Values) -> tuple[int, bool]:
             return end, True
         entries, end = entries + size, sequence
     return snapshot.last, False
+
+
+def _find_mark(snapshot: Snapshot, values: Values, end: int) -> str:
+    rows = snapshot.select(_MARK, {**values, "end": end})
+    return next((f"{sequence}@{known}" for sequence, known in rows), "")
 
 
 def _list_fields(chunk: Chunk, known: int) -> dict[str, Iterable[Any]]:

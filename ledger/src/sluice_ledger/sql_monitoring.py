@@ -121,7 +121,7 @@ _EXPIRE_DOCUMENTS = """
 DELETE FROM document WHERE written < :before AND NOT EXISTS (
     SELECT 1 FROM activity
     WHERE activity.deployment = document.deployment AND activity.arrived >= :before
-      AND (activity.revision = document.name OR document.kind = 'state')
+      AND (activity.revision = document.name OR document.kind IN ('state', 'retention'))
 )
 """
 

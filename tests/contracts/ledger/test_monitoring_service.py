@@ -39,6 +39,7 @@ CALLS: dict[str, Callable[[HttpLedger], object]] = {
     "put segment policy": lambda one: one.put_document(SEGMENT_POLICY, "{}"),
     "get segment policy": lambda one: one.get_document(SEGMENT_POLICY),
     "delete segment policy": lambda one: one.delete_document(SEGMENT_POLICY),
+    "put retention": lambda one: one.put_document(document_key("retention"), "{}"),
     "put views": lambda one: one.put_document(document_key("views"), "{}"),
     "get views": lambda one: one.get_document(document_key("views")),
     "append served": lambda one: one.append_served([served("r")]),
@@ -51,7 +52,7 @@ WRITES = {"append summaries", "append reviews", "put reference", "put segments"}
 WRITES |= {"put views", "append served"}
 ALLOWED = {
     "serving": {*WRITES, "get policy", "get segments", "get segment policy"},
-    "operator": {"put segment policy", "delete segment policy"},
+    "operator": {"put segment policy", "delete segment policy", "put retention"},
     "monitor": set(CALLS) - {*WRITES, "read reviews"},
     "reviewer": {"read reviews", "append reviews", "get reference"},
     "training": {"read reviews", "get reference"},

@@ -17,7 +17,7 @@ def refused(**variables: str) -> str:
 def test_two_settings_are_enough():
     settings = settings_of(NEEDED | {"PATH": "/bin", "SLUICE_LEDGER_PORT": ""})
     assert isinstance(settings, Settings)
-    assert (settings.port, settings.retention_days) == (8080, 30)
+    assert (settings.port, settings.retention_days) == (8080, None)
 
 
 def test_a_missing_setting_is_named_with_its_purpose():

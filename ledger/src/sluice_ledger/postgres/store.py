@@ -36,6 +36,7 @@ from sluice_ledger.postgres.write import PostgresWriter
 from sluice_ledger.records import (
     Target,
 )
+from sluice_ledger.retention import Retention
 from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
 
@@ -60,7 +61,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         today: Callable[[], date] = utc_today,
         clock: Callable[[], float] = time.time,
         secrets: Sequence[str] = (),
-        retention_days: int | None = None,
+        retention: Retention | None = None,
     ) -> None:
         """Connect to the database and migrate it to the current schema version.
 
@@ -69,14 +70,14 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             today: Returns the day to store new records under.
             clock: Returns seconds since the epoch, used to assign records to ticks.
             secrets: The secrets for the digests of subjects. See `sluice_ledger.subject_keys`.
-            retention_days: The days that the caller passes to `maintain_partitions`, if known.
+            retention: The setting by which the caller maintains the partitions, if known.
 
         Raises:
             StoreError: The database is unreachable, has a newer schema, or has fsync disabled.
             LedgerError: The URL is not a valid PostgreSQL URL.
         """
         self._today = today
-        self._retention = timedelta(days=retention_days) if retention_days else None
+        self._retention = retention
         self._secrets = secrets
         self._clock = clock
         self._engine = build_engine(url)
@@ -103,7 +104,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
             writer.write_commit(aggregator.rows, aggregator.position)
-            return self._report_expiry(results, lambda _: has_dropped_days(connection))
+            return self._report_expiry(results, partial(self._find_elapsed_period, connection))
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -113,11 +114,6 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
                 connection.execute(text(lookup.DECLARE), [_target_values(one) for one in fit])
         if refusals:
             raise RefusedError(self._name, refusals)
-
-    @override
-    def read_retention(self) -> timedelta | None:
-        """See `DatabaseLedger.read_retention`."""
-        return self._retention
 
     def maintain_partitions(self, days: int) -> tuple[date, ...]:
         """Create upcoming partitions, drop those older than `days`, and return the dropped days.
@@ -137,6 +133,13 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def close(self) -> None:
         """Close all connections."""
         self._engine.dispose()
+
+    def _find_period(self, connection: Connection) -> timedelta | None:
+        execute = partial(run_statement, connection)
+        return self._retention.find_period(execute, self._clock()) if self._retention else None
+
+    def _find_elapsed_period(self, connection: Connection) -> timedelta | None:
+        return self._find_period(connection) if has_dropped_days(connection) else None
 
     def _prepare(self) -> None:
         with self._transaction("open") as connection:
@@ -200,7 +203,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         with self._transaction("read", "REPEATABLE READ") as connection:
             last, tick = connection.execute(text("SELECT last, tick FROM arrival")).one()
             yield PostgresSnapshot(
-                connection=connection, last=last, tick=tick, read_retention=self.read_retention
+                connection=connection,
+                last=last,
+                tick=tick,
+                read_retention=partial(self._find_period, connection),
             )
 
     @override

@@ -18,6 +18,7 @@ from sluice_ledger.audit.keys import read_secrets
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.engine import check_url
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.retention import Retention
 from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import Scope, TokenStore, generate_token, token_digest
 from sluice_ledger.server.backpressure import BodyMemoryLimit
@@ -76,14 +77,10 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
     check_url(url)
     metrics = Metrics()
     secrets = settings.subject_keys.get_secret_value().replace(",", " ").split()
+    days = settings.retention_days
+    retention = Retention(days=days, is_extensible=False) if days else Retention()
     connection = LedgerConnection(
-        partial(
-            PostgresLedger,
-            url,
-            clock=clock,
-            secrets=secrets,
-            retention_days=settings.retention_days,
-        )
+        partial(PostgresLedger, url, clock=clock, secrets=secrets, retention=retention)
     )
     checkpointer = Checkpointer(
         connection.ledger,
@@ -96,7 +93,7 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
         checkpointer=checkpointer,
         connection=connection,
         committer=GroupCommitter(connection.ledger, settings.commit_records, metrics),
-        maintenance=PartitionMaintenance(connection, settings.retention_days, metrics),
+        maintenance=PartitionMaintenance(connection, retention, metrics),
         tokens=TokenStore(settings.tokens_file),
         memory_limit=BodyMemoryLimit(settings.waiting_bytes, metrics),
         metrics=metrics,

@@ -21,6 +21,7 @@ from sluice_ledger.server.audit_routes import add_audit_routes
 from sluice_ledger.server.auth import Scope, TokensError
 from sluice_ledger.server.erasure_routes import add_erasure_routes
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
+from sluice_ledger.server.expiry_reporter import ExpiryReporter
 from sluice_ledger.server.handling import (
     Namespace,
     Service,
@@ -73,7 +74,8 @@ def make_app(service: Service) -> FastAPI:
 
     @app.get(api_types.RETENTION, dependencies=[Depends(require_scope(service, Scope.READ))])
     def retention() -> api_types.RetentionOut:
-        return api_types.RetentionOut(days=service.maintenance.days)
+        setting = service.maintenance.retention
+        return api_types.RetentionOut(days=setting.days, is_extensible=setting.is_extensible)
 
     add_monitoring_routes(app, service)
     add_audit_routes(app, service)
@@ -86,6 +88,8 @@ def make_app(service: Service) -> FastAPI:
 
 
 def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) -> None:
+    expiry = ExpiryReporter(record_type.name, service.metrics)
+
     async def hand_in(request: Request, namespace: Namespace = "") -> JSONResponse:
         async with read_body(request, service) as body:
             parsed = await asyncio.to_thread(
@@ -98,6 +102,7 @@ def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) ->
         for fate in ("new", "known", "contradicting", "erased", "corrected"):
             service.metrics.records.labels(record_type.name, fate).inc(getattr(result, fate))
         service.metrics.records.labels(record_type.name, "refused").inc(len(refused))
+        expiry.report(result)
         return build_response(result, refused)
 
     app.add_api_route(

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from sluice_ledger.errors import StoreError
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.retention import Retention
 from sluice_ledger.server.metrics import Metrics
 
 RETRY_SECONDS = 1.0
@@ -55,9 +56,12 @@ class LedgerConnection:
 class PartitionMaintenance:
     """A thread that creates upcoming partitions and drops expired ones."""
 
-    def __init__(self, connection: LedgerConnection, days: int, metrics: Metrics) -> None:
+    def __init__(
+        self, connection: LedgerConnection, retention: Retention, metrics: Metrics
+    ) -> None:
         self._connection = connection
-        self.days = days
+        self.retention = retention
+        self._days = retention.days
         self._metrics = metrics
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="calendar", daemon=True)
@@ -78,7 +82,7 @@ class PartitionMaintenance:
 
     def _maintain(self) -> bool:
         try:
-            dropped = self._connection.ledger().maintain_partitions(self.days)
+            dropped = self._connection.ledger().maintain_partitions(self._update_days())
         except Exception as error:  # noqa: BLE001 - if the thread died, the disk would fill up
             self._metrics.store_errors.inc()
             logger.warning("Could not maintain the daily partitions, will retry: %s", error)
@@ -87,3 +91,17 @@ class PartitionMaintenance:
             self._metrics.dropped_days.inc(len(dropped))
             logger.info("Deleted expired records (days: %d, up to %s)", len(dropped), dropped[-1])
         return True
+
+    def _update_days(self) -> int:
+        period = self._connection.ledger().read_retention()
+        assert period
+        if period.days != self._days:
+            logger.warning(
+                "The retention period changed from %d to %d days, following the maturity of gates."
+                " For a fixed period, set the chart value ledger.settings.retentionDays",
+                self._days,
+                period.days,
+            )
+        self._days = period.days
+        self._metrics.retention_days.set(period.days)
+        return period.days

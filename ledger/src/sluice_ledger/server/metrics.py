@@ -28,6 +28,7 @@ class Metrics:
             registry=self.registry,
         )
         self._measure_database()
+        self._measure_retention()
 
     def _measure_database(self) -> None:
         self.waiting_bytes = Gauge(
@@ -50,6 +51,19 @@ class Metrics:
         self.store_errors = Counter(
             "sluice_ledger_store_errors",
             "Failed database commits and partition maintenance runs",
+            registry=self.registry,
+        )
+
+    def _measure_retention(self) -> None:
+        self.retention_days = Gauge(
+            "sluice_ledger_retention_days",
+            "The retention period that currently applies",
+            registry=self.registry,
+        )
+        self.possibly_expired = Counter(
+            "sluice_ledger_possibly_expired_records",
+            "Labels and events that matched no prediction, in a ledger that has deleted some",
+            ["kind"],
             registry=self.registry,
         )
         self.dropped_days = Counter(

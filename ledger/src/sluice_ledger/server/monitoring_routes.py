@@ -44,6 +44,7 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.SEGMENT_POLICY): (Scope.READ, Scope.MONITOR),
     ("DELETE", DocumentKind.SEGMENT_POLICY): (Scope.READ, Scope.MONITOR),
     ("GET", DocumentKind.SEGMENT_POLICY): (Scope.WRITE, Scope.MONITOR),
+    ("PUT", DocumentKind.RETENTION): (Scope.READ, Scope.MONITOR),
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
 }
 """Accepted scopes by method and document kind. Everything else requires `Scope.MONITOR`."""

@@ -36,8 +36,9 @@ class Settings(BaseModel):
     """Port for the API, health checks and metrics. 0 selects any free port."""
     bind: str = "0.0.0.0"  # noqa: S104 - clients connect from outside the Pod
     """Address to listen on."""
-    retention_days: Annotated[int, Field(ge=1, le=3650)] = 30
-    """Whole days to keep records, by day of arrival. Later labels match no prediction."""
+    retention_days: Annotated[int, Field(ge=1, le=3650)] | None = None
+    """Whole days to keep records, by day of arrival. Later labels match no prediction. By default,
+    30 days or 1.5 times the longest maturity of a gate, whichever is longer."""
     body_bytes: Annotated[int, Field(ge=1 << 10, le=1 << 30)] = BODY_BYTES
     """Maximum size of a request body."""
     waiting_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 34)] = 64 << 20

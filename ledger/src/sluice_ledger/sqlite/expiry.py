@@ -49,10 +49,15 @@ def read_retention(ledger: Path) -> timedelta | None:
         return None
 
 
-def is_older(connection: sqlite3.Connection, tick: int, period: timedelta) -> bool:
-    """Return whether the ledger's first record arrived more than `period` before a tick."""
+def find_elapsed_period(
+    ledger: Path, connection: sqlite3.Connection, tick: int
+) -> timedelta | None:
+    """Return the retention period if the ledger's first record is older than that at a tick."""
+    if (period := read_retention(ledger)) is None:
+        return None
     (first,) = connection.execute("SELECT MIN(tick) FROM moment").fetchone()
-    return first is not None and (tick - first) * TICK_SECONDS > period.total_seconds()
+    is_older = first is not None and (tick - first) * TICK_SECONDS > period.total_seconds()
+    return period if is_older else None
 
 
 def count_expired(connection: sqlite3.Connection, before: float) -> Counter[str]:

@@ -32,7 +32,12 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
-from sluice_ledger.sqlite.expiry import count_expired, delete_expired, is_older, read_retention
+from sluice_ledger.sqlite.expiry import (
+    count_expired,
+    delete_expired,
+    find_elapsed_period,
+    read_retention,
+)
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
@@ -140,7 +145,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
-            return self._report_expiry(results, partial(is_older, connection, before.tick))
+            find_period = partial(find_elapsed_period, self._path, connection, before.tick)
+            return self._report_expiry(results, find_period)
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -152,11 +158,6 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                 connection.execute(_DECLARE, (one.deployment, one.revision, classes, one.are_texts))
         if refusals:
             raise RefusedError(self._name, refusals)
-
-    @override
-    def read_retention(self) -> timedelta | None:
-        """See `DatabaseLedger.read_retention`."""
-        return read_retention(self._path)
 
     def expire(self, retention: timedelta, *, dry_run: bool = False) -> dict[str, int]:
         """Delete the records that arrived more than `retention` ago, and count them by kind.
@@ -270,7 +271,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         with self._transaction("read", "DEFERRED") as connection:
             last, tick, _ = connection.execute(_POSITION).fetchone()
             yield SqliteSnapshot(
-                connection=connection, last=last, tick=tick, read_retention=self.read_retention
+                connection=connection,
+                last=last,
+                tick=tick,
+                read_retention=partial(read_retention, self._path),
             )
 
     @override

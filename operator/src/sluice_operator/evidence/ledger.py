@@ -11,6 +11,7 @@ since the first query.
 """
 
 import json
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -39,6 +40,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
     WorthOutcomes,
 )
+from sluice_ledger.retention import request_retention
 from sluice_ledger.segments import CohortCounts, CohortSegments, request_segments
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
@@ -69,6 +71,8 @@ ENOUGH_POSITIVES = 5
 """The same for a gate that counts the labels of one class."""
 MAX_CHECK_DELAY = timedelta(minutes=3)
 """How long a logged row may wait before the monitor is reported as missing."""
+RENEW_RETENTION_SECONDS = 3600.0
+"""The interval at which a gate's maturity is sent to the ledger again."""
 _UNKNOWN_POSITION = 2**62
 REST = "(rest)"
 SCORES = {"Number": Score.NUMBER, "Confidence": Score.CONFIDENCE}
@@ -226,7 +230,8 @@ def _is_countable(ledger: Ledger, name: str, due: GateQuery, cohort: Cohort) -> 
         return False
     if due.positive is None or not cohort.labelled:
         return True
-    _, positives, _ = _count_matured(ledger, name, replace(due, only_class=due.positive))
+    _, candidate = _maturity_queries(ledger, name, due)
+    positives = read_cohort(ledger, candidate, replace(due, only_class=due.positive))
     return 0 < positives.total.labelled < cohort.labelled
 
 
@@ -596,6 +601,8 @@ class LedgerEvidence:
         """For each deployment, the revisions and columns of the last request for tags."""
         self._policies: dict[str, set[tuple[str, str]]] = {}
         """For each deployment, the pairs of stable and candidate whose policy is not withdrawn."""
+        self._retained: dict[tuple[str, str], tuple[object, float]] = {}
+        """For each deployment and gate, the last request for retention and when to renew it."""
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. A query without a cursor starts counting now."""
@@ -629,6 +636,7 @@ class LedgerEvidence:
     def close(self) -> None:
         """Close the ledger."""
         ledger, self._ledger, self._tagged = self._ledger, None, {}
+        self._retained = {}
         if ledger is not None:
             ledger.close()
 
@@ -638,6 +646,8 @@ class LedgerEvidence:
                 self._ledger = self._open_ledger()
             if question.by and question.tagged:
                 self._request_tags(self._ledger, name, question)
+            if question.maturity:
+                self._request_retention(self._ledger, name, question)
             if question.tally:
                 return pairs.read(self._ledger, name, question)
             return (_find_query(question) or _refuse_metric)(self._ledger, name, question)
@@ -646,6 +656,20 @@ class LedgerEvidence:
         except (LedgerError, OSError) as error:
             self.close()
             return question.no_data(str(error), away=True)
+
+    def _request_retention(self, ledger: Ledger, name: str, question: GateQuery) -> None:
+        """Make the ledger keep predictions until they are mature, unless its period is fixed."""
+        assert question.maturity
+        revisions, now = (question.stable, question.candidate), time.monotonic()
+        wanted = question.maturity, revisions
+        sent, due = self._retained.get((name, question.gate), (None, now))
+        if sent == wanted and now < due:
+            return
+        with suppress(LedgerError):  # an older service refuses it; the next pass tries again
+            request_retention(
+                ledger, name, gate=question.gate, maturity=question.maturity, revisions=revisions
+            )
+            self._retained[name, question.gate] = wanted, now + RENEW_RETENTION_SECONDS
 
     def _request_tags(self, ledger: Ledger, name: str, question: GateQuery) -> None:
         """Make both model servers record the segment columns, once for each attempt."""

@@ -10,6 +10,7 @@ from sluice_core.types import GateQuery, Window
 from sluice_ledger.interface import Ledger
 from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.queries import PairLogQuery
+from sluice_ledger.retention import compute_needed_days
 from sluice_ledger.score import parse_score
 from sluice_ledger.ticks import TICK_SECONDS
 
@@ -21,7 +22,8 @@ class PairLog:
     """The pair log in one pass. Gates at the same position share its pages."""
 
     def __init__(self) -> None:
-        self._pages: dict[tuple[PairLogQuery, bool], tuple[PairPage, float | None]] = {}
+        self._pages: dict[tuple[PairLogQuery, bool], tuple[PairPage, PairLogPage]] = {}
+        self._last: int | None = None
 
     def read(self, ledger: Ledger, name: str, question: GateQuery) -> Window:
         """Return the window of one gate.
@@ -31,6 +33,7 @@ class PairLog:
         """
         assert question.tally
         is_numeric = question.tally.is_numeric
+        marks: dict[int, str] = {}
 
         def read_page(cursor: int, since: int) -> PairPage:
             query = PairLogQuery(
@@ -43,12 +46,15 @@ class PairLog:
             )
             if (key := (query, is_numeric)) not in self._pages:
                 found = ledger.query(query)
-                self._pages[key] = _to_arrays(found, is_numeric), found.retention_seconds
-            page, retention = self._pages[key]
-            _check_retention(question.maturity, retention)
+                self._pages[key] = _to_arrays(found, is_numeric), found
+            page, found = self._pages[key]
+            _check_retention(question.maturity, found.retention_seconds)
+            marks.update(zip((cursor, found.cursor), found.marks, strict=True))
             return page
 
-        return read_window(read_page, ledger.last_arrival(), question)
+        if self._last is None:
+            self._last = ledger.last_arrival()
+        return read_window(read_page, self._last, question, marks.__getitem__)
 
 
 def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:
@@ -81,6 +87,6 @@ def _check_retention(maturity: timedelta | None, seconds: float | None) -> None:
         raise SpecError(
             f"labels.maturity is {format_duration(maturity)}, but the ledger deletes predictions"
             f" after {format_duration(kept)}, so late labels would be lost; raise its retention"
-            f" period to at least {maturity.days + 1} days",
+            f" period to {compute_needed_days(maturity)} days",
             code="MaturityAboveRetention",
         )

@@ -18,8 +18,6 @@ from sluice.services.target import Target, format_hint
 from sluice.services.text import format_count
 
 _DAY = timedelta(days=1)
-_SPARE_DAYS = 30
-"""Added to the suggested retention period, for labels that arrive after their maturity."""
 
 
 def parse_label_options(maturity: object, default: object, *, has_labels: bool) -> Labels | None:
@@ -96,12 +94,15 @@ def _parse_number(text: str) -> float:
 
 
 def warn_about_retention(target: Target, labels: Labels | None) -> None:
-    """Warn if the ledger is known to delete predictions before their labels are mature."""
+    """Warn if the ledger has a fixed retention period that ends before labels are mature."""
     if labels is None or (kept := _read_retention(target)) is None or labels.maturity <= kept:
         return
-    days = math.ceil(labels.maturity / _DAY) + _SPARE_DAYS
+    from sluice_ledger.retention import compute_needed_days  # noqa: PLC0415 - slow to import
+
+    days = compute_needed_days(labels.maturity)
     remedy = (
-        f"`helm upgrade` for Sluice with `--reuse-values --set ledger.retentionDays={days}`"
+        "`helm upgrade` for Sluice with"
+        f" `--reuse-values --set ledger.settings.retentionDays={days}`"
         if target.is_cluster
         else format_hint(target, "ledger", "retention", str(days))
     )
@@ -118,6 +119,6 @@ def _read_retention(target: Target) -> timedelta | None:
         if not target.is_cluster:
             return Home(root=target.home).read_retention()
         with open_named_ledger(target, None, "operator") as ledger:
-            return ledger.read_retention() if isinstance(ledger, HttpLedger) else None
+            return ledger.read_retention_limit() if isinstance(ledger, HttpLedger) else None
     except KNOWN_ERRORS:  # the operator checks the period again
         return None

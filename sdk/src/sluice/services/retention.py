@@ -78,7 +78,8 @@ def enforce_retention(home: Home) -> Iterator[None]:
 def _open_local(target: Target) -> Home:
     if target.is_cluster:
         raise InvalidInputError(
-            "this applies to local mode; in a cluster, set the chart value ledger.retentionDays",
+            "this applies to local mode; in a cluster, set the chart value"
+            " ledger.settings.retentionDays",
             code="LocalModeOnly",
         )
     return open_home(target.home)

@@ -19,6 +19,8 @@ from sluice_operator.judge.pairs.table import add_tallies, tally_page
 
 ReadPage = Callable[[int, int], PairPage]
 """Returns the changes after a position, for the pairs that were predicted after a second one."""
+FindMark = Callable[[int], str]
+"""Identifies the log up to the start or end of a page that was read. Empty if that is unknown."""
 MAX_PAGES = 5
 """Pages per window, which limits the duration of a pass."""
 REFERENCE_PAIRS, CUT_PAIRS = 2**11, 2**16
@@ -36,12 +38,16 @@ class _Cursor(NamedTuple):
     newest: int = 0
     pairs: int = 0
     reference: Reference = Reference()
+    mark: str = ""
+    """The log's mark at `position`."""
 
 
 _CURSOR = TypeAdapter(_Cursor)
 
 
-def read_window(read: ReadPage, last: int, query: GateQuery) -> Window:
+def read_window(
+    read: ReadPage, last: int, query: GateQuery, find_mark: FindMark = lambda _: ""
+) -> Window:
     """Return the changes since the query's cursor, given the log's last position.
 
     Raises:
@@ -50,6 +56,10 @@ def read_window(read: ReadPage, last: int, query: GateQuery) -> Window:
     assert query.tally
     cursor = _parse_cursor(query, last)
     pages = list(islice(_read_pages(read, cursor.position, cursor.since), MAX_PAGES))
+    if cursor.mark and find_mark(cursor.position) not in {"", cursor.mark}:
+        # The ledger was restored, and new records have taken it past the position again.
+        cursor = _Cursor(cursor.since, cursor.since, cursor.settings)
+        pages = list(islice(_read_pages(read, cursor.since, cursor.since), MAX_PAGES))
     pairs = min(cursor.pairs + _count_pairs(pages), _get_reference_limit(query.tally))
     if pairs >= max(2 * cursor.reference.pairs, 1):
         cursor = _start_again(read, query, cursor)
@@ -68,7 +78,10 @@ def read_window(read: ReadPage, last: int, query: GateQuery) -> Window:
             more = tally_page(MEASURES[query.metric], rows, cursor.first, tally)
             tally = add_tallies(tally, more)
     later = cursor._replace(
-        position=pages[-1].cursor, newest=tally.newest, pairs=cursor.pairs + _count_pairs(pages)
+        position=pages[-1].cursor,
+        newest=tally.newest,
+        pairs=cursor.pairs + _count_pairs(pages),
+        mark=find_mark(pages[-1].cursor),
     )
     return Window(
         gate=query.gate,
