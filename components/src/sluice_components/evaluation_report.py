@@ -25,6 +25,8 @@ from sluice_components.row_sample import RowSample
 NOT_MEASURED: Final = "\N{EN DASH}"
 """The placeholder for a missing value in tables."""
 Z95: Final = 1.959963984540054
+OUTLIER_CHECK: Final = "outlier"
+"""The warning that is also shown with a rejection, because it is the likely cause."""
 MAX_FLAG_FACTOR: Final = 2
 """How far an automatic threshold may change its flag rate in order to match the champion's."""
 

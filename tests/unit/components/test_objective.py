@@ -6,11 +6,11 @@ import pytest
 from scipy.special import expit, logit
 from sklearn.tree import DecisionTreeClassifier
 from sluice_components.draft.infer import infer_project
-from sluice_components.errors import ProjectError, TargetError
+from sluice_components.errors import AcceptanceError, ProjectError, TargetError
 from sluice_components.project.config import Source
 from sluice_components.project.load import build_project as parse_project
 from sluice_components.project.yaml_document import parse_document
-from sluice_components.register.checks import read_evaluation
+from sluice_components.register.checks import read_evaluation, require_accepted
 from sluice_components.train.threshold import ThresholdPlan, choose_threshold, tune_threshold
 from sluice_package.model_loader import load_model
 from sluice_package.objective import (
@@ -206,6 +206,15 @@ def test_a_forecast_that_halves_the_total_is_rejected(tmp_path):
     inferred = infer_objective(new.contract, new.profile, new.metrics, new.lineage)
     assert inferred.loss == read_objective(new).loss == "absolute"
     assert inferred.error_cap == pytest.approx(read_objective(new).error_cap, rel=0.4)
+
+
+@pytest.mark.parametrize(("value", "key"), [(1e9, "maximum"), (-1e9, "minimum")])
+def test_a_rejection_names_an_outlier_in_the_target(tmp_path, value, key):
+    rows = ROWS.assign(y=ROWS.x.mask(ROWS.index == 7, value))
+    package = train(tmp_path, rows, acceptance=[{"metric": "r2", "minimum": 0.05}])
+
+    with pytest.raises(AcceptanceError, match=f"is an outlier .* `{key}`"):
+        require_accepted(read_evaluation(package), None)
 
 
 def test_a_class_that_the_new_data_lacks_is_noticed(tmp_path):

@@ -14,7 +14,7 @@ from sluice_package.objective import (
 )
 
 from sluice_components.evaluate.checks import ExaminedModel
-from sluice_components.evaluation_report import CheckResult, CheckState, Loss
+from sluice_components.evaluation_report import OUTLIER_CHECK, CheckResult, CheckState, Loss
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
@@ -33,6 +33,9 @@ from sluice_components.project.config import StatedObjective
 MIN_POSITIVES: Final = 5
 """On a hold-out with fewer, a useful model may flag no row by chance."""
 _MAX_REASONS: Final = 3
+_OUTLIER_SHARE: Final = 0.9
+"""A row with this share of the target's squared deviations is reported as an outlier."""
+_MIN_OUTLIER_ROWS: Final = 100
 
 
 def build_objective(
@@ -71,6 +74,27 @@ def check_probabilities(objective: Objective) -> CheckResult | None:
         "has `predict_proba`"
     )
     return CheckResult(name="probabilities", state=CheckState.FAILED, reason=reason)
+
+
+def check_outlier(learned: NDArray[Any], said: AnyPredictions) -> CheckResult | None:
+    """Warn if one value of a numeric target dominates the squared error. It is never quoted."""
+    if not isinstance(said, RegressionPredictions):
+        return None
+    values = np.concatenate([learned, said.truth])
+    distances = np.abs(values - np.median(values))
+    if len(values) < _MIN_OUTLIER_ROWS or not distances.any():
+        return None
+    place = int(distances.argmax())
+    if 1 / np.sum((distances / distances[place]) ** 2) < _OUTLIER_SHARE:
+        return None
+    part = "training" if place < len(learned) else "hold-out"
+    end, key = ("largest", "maximum") if values[place] == values.max() else ("smallest", "minimum")
+    reason = (
+        f"the {end} value of the target, in one {part} row, is an outlier that causes over "
+        f"{_OUTLIER_SHARE:.0%} of its variance; correct that row, or quarantine it with a `{key}` "
+        "for the column in `schema`"
+    )
+    return CheckResult(name=OUTLIER_CHECK, state=CheckState.WARNING, reason=reason)
 
 
 def check_detection(

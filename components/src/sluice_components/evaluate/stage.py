@@ -38,6 +38,7 @@ from sluice_components.evaluate.objective_checks import (
     build_objective,
     check_detection,
     check_losses,
+    check_outlier,
     check_probabilities,
 )
 from sluice_components.evaluate.performance import measure_performance
@@ -187,6 +188,7 @@ def evaluate(
     doubt = config.tuned.warning if config.tuned else ""
     findings = (
         CheckResult(name="threshold", state=CheckState.WARNING, reason=doubt) if doubt else None,
+        check_outlier(learned, predictions),
         check_probabilities(objective),
         check_detection(examined, objective, is_refused=config.checks.detection and not is_exempt),
         check_losses(compared.losses, is_refused=config.checks.objective),

@@ -10,7 +10,7 @@ from sluice_package.layout import CARD, METRICS, MODEL, PROFILE
 from sluice_package.package import ModelPackage
 
 from sluice_components.errors import AcceptanceError, RegistrationError
-from sluice_components.evaluation_report import Evaluation
+from sluice_components.evaluation_report import OUTLIER_CHECK, Evaluation
 from sluice_components.serving_report import ServingReport
 
 
@@ -39,9 +39,12 @@ def require_accepted(found: Evaluation, report: Path | None = None) -> None:
     if found.accepted:
         return
     where = f" (report: {report})" if report is not None else ""
+    remedy = next(
+        (one.reason for one in found.checks if one.name == OUTLIER_CHECK),
+        "improve the model, or change the rule in the project file",
+    )
     raise AcceptanceError(
-        f"not registered: {'; '.join(found.refusals)}{where}; improve the model, or "
-        "change the rule in the project file, and train again",
+        f"not registered: {'; '.join(found.refusals)}{where}; {remedy}, and train again",
         code="AcceptanceFailed",
     )
 
