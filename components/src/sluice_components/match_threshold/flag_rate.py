@@ -19,7 +19,7 @@ ENOUGH_FLAGS: Final = 1000
 MIN_FLAGS: Final = 10
 BAND: Final = (0.98, 1.05)
 """The accepted multiples of the champion's flag rate. Every retraining moves towards its own choice
-within them, so errors do not add up along a chain of retrainings."""
+within them, which counteracts drift along a chain of retrainings."""
 _SHORTFALL_WEIGHT: Final = 2
 """A rollout tolerates 20% more flags, but only 10% less recall."""
 
