@@ -146,7 +146,7 @@ def test_only_an_automatic_threshold_adds_steps_and_no_fit_depends_on_the_champi
     assert users == {"match-threshold", "match-threshold-2"}
     assert set(names) - {task.name for task in plain} == {"champion", *users}
     assert not users & auto[names.index("refit")].dependencies
-    assert names == sorted(set(names), key=_find_place)
+    assert sorted(names[::-1], key=_find_place) == names
 
 
 def test_both_kubeflow_tasks_can_read_the_registry():

@@ -1,1 +1,0 @@
-"""The stage that keeps the flag rate of the champion when the threshold is automatic."""
