@@ -79,7 +79,7 @@ def assess_data(
         measures=performance.measures,
         segments=performance.segments,
         kpis=kpis,
-        has_labels=bool(len(state.performance.labels.history.rows)),
+        has_labels=state.performance.has_labels,
     )
 
 

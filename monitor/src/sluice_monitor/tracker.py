@@ -3,14 +3,16 @@
 import hashlib
 import logging
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
 from pydantic import ValidationError
-from sluice_core.api.modelmonitor import DriftPoint
+from sluice_core.api.modelmonitor import DriftPoint, Signal
 from sluice_core.api.monitor import MonitoredKpi
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.queries import ArmOutcomesQuery
 from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
 from sluice_package.reference import Reference
 from sluice_package.review_policy import ReviewPolicy
@@ -31,6 +33,9 @@ MAX_PAGES: Final = 20
 MAX_WINDOW_SECONDS: Final = HOUR / 2
 KPI_SHARE: Final = 0.1
 """The share of `falseAlarmsPerMonth` for business metrics."""
+CORRECTION_SECONDS: Final = 900
+"""How often to look for corrections while labels show no problem. It sums all of their counts."""
+_OF_LABELS: Final = frozenset({Signal.DECAY, Signal.LABEL_SHIFT})
 
 _log = logging.getLogger(__name__)
 
@@ -43,6 +48,7 @@ class Tracker:
         self._ledger, self._deployment = ledger, deployment
         self._name, self._revisions = deployment.name, list_ledger_revisions(deployment.stable.name)
         self._model: tuple[Reference, DriftChecker] | None = None
+        self._compared_at = 0.0
         self.is_behind = False
         """Whether the last check left data unread."""
         saved = ledger.get_document(build_state_key(deployment))
@@ -67,7 +73,11 @@ class Tracker:
         self._read_kpis(now.timestamp())
         report = checker.report(state.drift)
         _note_history(state, report, state.pauses.last_row_at)
-        return assess_data(state, reference, report, self._deployment.spec)
+        found = assess_data(state, reference, report, self._deployment.spec)
+        if reference.contract.classes and self._read_corrections(found, now.timestamp()):
+            state.performance = state.performance.discard_labels()
+            return assess_data(state, reference, report, self._deployment.spec)
+        return found
 
     def save(self) -> bool:
         """Write a checkpoint. Return False after a write by another monitor or a ledger restore."""
@@ -148,6 +158,24 @@ class Tracker:
             if not page.has_more:
                 return False
         return True
+
+    def _read_corrections(self, found: Assessment, now: float) -> bool:
+        """Return whether corrections have invalidated the labels that were read."""
+        state, corrections = self.state, self.state.performance.corrections
+        is_due = abs(now - self._compared_at) >= CORRECTION_SECONDS or any(
+            one.alarm or one.is_suspected for one in found.findings if one.signal in _OF_LABELS
+        )
+        for revision in filter(state.label_cursors.get, self._revisions):
+            query = ArmOutcomesQuery(deployment=self._name, revision=revision, cursor=0)
+            cursor = corrections.get_cursor(revision)
+            whole = self._ledger.query(query) if is_due and cursor else None
+            corrections = corrections.add(
+                revision, self._ledger.query(replace(query, cursor=cursor))
+            )
+            if whole:
+                corrections, self._compared_at = corrections.compare(revision, whole), now
+        state.performance = state.performance.model_copy(update={"corrections": corrections})
+        return corrections.is_large(self._deployment.spec.min_decay)
 
     def _read_kpis(self, now: float) -> None:
         state, spec = self.state, self._deployment.spec

@@ -19,6 +19,7 @@ from sluice_package.summary import Summary
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import AlarmState
 from sluice_monitor.performance.anchors import Anchors
+from sluice_monitor.performance.corrections import Corrections, check_one_class
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
@@ -61,6 +62,22 @@ class PerformanceState(BaseModel):
     shift: AlarmState = AlarmState()
     segments: Segments = Segments()
     objective: ObjectiveState = ObjectiveState()
+    corrections: Corrections = Corrections()
+
+    @property
+    def has_labels(self) -> bool:
+        """Whether any prediction has a label, even one that was discarded."""
+        return bool(len(self.labels.history.rows)) or self.corrections.found_at is not None
+
+    def discard_labels(self) -> "PerformanceState":
+        """Return the state without the labels and their alarms, because many were corrected."""
+        return PerformanceState(
+            answers=self.answers,
+            input_range=self.input_range,
+            replays=self.replays,
+            objective=self.objective.model_copy(update={"alarms": {}, "reported": ()}),
+            corrections=self.corrections.restart(self.answers.latest_at),
+        )
 
     def hand_over(self, revision: str) -> "PerformanceState":
         """Return the state for the successor of this revision, which has only the anchors."""
@@ -170,7 +187,13 @@ def report_performance(
 def _select_sample(
     state: PerformanceState, reference: Reference, spec: Monitor, plan: Plan
 ) -> Sample:
+    if gap := state.corrections.check(state.answers.latest_at):
+        return Sample(History(), gap)
     sample = state.labels.select_sample(reference, spec, state.answers.history)
+    is_alarm = bool(state.decay.alarm or state.objective.reported)
+    if sample.gap is None or sample.gap.reason == TOO_FEW_LABELS:
+        gap = check_one_class(sample.history, reference, plan.objective, is_alarm=is_alarm)
+        sample = Sample(History(), gap) if gap else sample
     return check_selection(sample, plan, state.objective.predicted)
 
 

@@ -153,8 +153,11 @@ def test_labels_of_one_class_only_are_not_judged(watch, rng):
     assert (find_gap(watch), watch.report().figure.measured) == ("MissingClass", ())
 
 
-def test_one_class_is_judged_when_every_prediction_has_its_label(watch, rng):
-    assert watch.play(draw_classes(rng, 1000, rate=0))[1]
+def test_one_class_is_provisional_when_every_prediction_has_its_label(watch, rng):
+    watch.play(draw_classes(rng, 1000, rate=0))
+    assert {(one.alarm, one.reason) for one in watch.report().findings} == {
+        (None, "ProvisionalLabels")
+    }
 
 
 @pytest.mark.slow
