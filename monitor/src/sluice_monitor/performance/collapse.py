@@ -66,14 +66,17 @@ class CollapseTest:
         The proof of the collapse is not repeated, because its healthy weeks leave the history.
         """
         history = self.test.history
-        latest = history.select(history.ends > self._recovery_start)
+        latest = history.select(history.ends >= self._recovery_start)
         # an alarm can begin in the future if the clock was set back
         is_new = self._recovery_start < alarm.since <= history.ends[0] + DAY
         return not is_new and self.test.measure_change(latest.sums.sum(axis=0)) <= self.test.margin
 
     @property
     def _recovery_start(self) -> float:
-        return float(self.test.history.ends[0] - RECOVERY_DAYS * DAY)
+        """The start of the latest days, or earlier if they have too few labels to be tested."""
+        history = self.test.history
+        enough = history.select_latest(self.test.min_rows)
+        return float(min(history.ends[0] - RECOVERY_DAYS * DAY, enough.starts[-1]))
 
     def _find(self, cleared_at: float) -> Alarm | None:
         """Return the stretch with the clearest proof of a collapse, if any."""

@@ -116,6 +116,15 @@ def test_the_alarm_outlasts_the_healthy_history_and_ends_after_a_repair(goal, ch
     assert not any(storms.play(14))
 
 
+def test_one_found_positive_after_a_pause_does_not_end_a_collapse():
+    storms = Storms(Goal.DETECT, calm=0)
+    assert any(storms.play(21, guess, lambda one: one.label == "1"))
+    list(storms.play(15, guess, lambda _: False))
+    labels = storms.watch.answer_at(storms.draw(1), np.full(ROWS, storms.watch.now))
+    storms.watch.label([replace(labels[0], prediction="1", label="1")])
+    assert storms.list_collapsed() == ["recall:1"]
+
+
 def test_an_alarm_of_an_earlier_release_is_continued_by_the_ordinary_test():
     state = AlarmState.model_validate_json('{"alarm": {"score": 0, "since": 1}, "cleared_at": 0}')
     assert not state.alarm.is_collapse
