@@ -333,7 +333,8 @@ OPERATOR = (
     ),
     Panel(
         title="Deployments by monitor state",
-        about="Suspected: not yet confirmed. Waiting: too few rows. Unknown: cannot be checked.",
+        about="Unverified: labels do not verify quality. Suspected: not yet confirmed. "
+        "Waiting: too few rows. Unknown: cannot be checked.",
         queries={
             "{{namespace}} {{state}}": "max by (namespace, state) "
             f"(sluice_monitor_deployments{{{HERE}}}) > 0"

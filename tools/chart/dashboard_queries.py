@@ -38,6 +38,7 @@ VERDICTS = {"Safe": Color.GOOD, "Inconclusive": Color.WAITING, "Harm": Color.BAD
 SEVERITIES = {"info": Color.ACTIVE, "warning": Color.WARNING, "critical": Color.BAD}
 MONITOR_STATES = {
     "Ok": Color.GOOD,
+    "Unverified": Color.NEUTRAL,
     "Waiting": Color.NEUTRAL,
     "Suspected": Color.WAITING,
     "Unknown": Color.WARNING,

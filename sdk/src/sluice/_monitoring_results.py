@@ -34,8 +34,8 @@ class MonitorReport:
 
     Attributes:
         name: The name of the deployment.
-        state: `Ok`, `Suspected`, `Alarm` or `Waiting`. Without current findings, it is `Outdated`,
-            `Unwatched` or `Unknown`.
+        state: `Ok`, `Unverified`, `Suspected`, `Alarm` or `Waiting`. Without current findings, it
+            is `Outdated`, `Unwatched` or `Unknown`.
         message: The main finding, or why there is none.
         model: The URI of the monitored model.
         rows: The number of rows that the findings are based on.

@@ -236,8 +236,8 @@ class MonitorStatus(StatusModel):
     """The monitor's findings. Only the monitor writes them."""
 
     state: Word = ""
-    """Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too few rows so far)
-    or Unknown (the ledger cannot be read)."""
+    """Ok, Unverified (labels exist, but Decay is Unknown), Suspected (a large change that is not
+    yet proven), Alarm, Waiting (too few rows so far) or Unknown (the ledger cannot be read)."""
     message: Line = ""
     """The most important finding."""
     revision: Word = ""

@@ -42,6 +42,7 @@ def conditions(body):
     [
         ("Ok", "True"),
         ("Alarm", "False"),
+        ("Unverified", "Unknown"),
         ("Suspected", "Unknown"),
         ("Waiting", "Unknown"),
         ("Unknown", "Unknown"),
