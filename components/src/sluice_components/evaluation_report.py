@@ -27,8 +27,6 @@ NOT_MEASURED: Final = "\N{EN DASH}"
 Z95: Final = 1.959963984540054
 OUTLIER_CHECK: Final = "outlier"
 """The warning that is also shown with a rejection, because it is the likely cause."""
-MAX_FLAG_FACTOR: Final = 2
-"""How far an automatic threshold may change its flag rate in order to match the champion's."""
 
 
 def _is_absent(value: object) -> bool:
@@ -340,30 +338,12 @@ class FeatureSelection(ReportModel):
         return tuple(one.column for one in self.columns if not one.kept)
 
 
-class ThresholdChoice(ReportModel):
-    """How one fit got its final threshold. `sluice verify` uses it instead of the champion."""
-
-    rows: str
-    """The digest of the fit's training rows."""
-    own: float
-    """The threshold from cross-validation."""
-    threshold: float
-    note: str = ""
-    """The explanation for reports."""
-
-
 class TunedThreshold(ReportModel):
     """The result of `target.threshold: auto` for one fit."""
 
     rule: OutputRule | None = None
     """The positive class and its threshold. None if the model has no probabilities."""
     warning: str = ""
-    bias: float = 1.0
-    """The flag rate on a fit's own training rows, as a multiple of that on new rows."""
-    alternatives: tuple[tuple[float, float], ...] = ()
-    """Thresholds, each with its flag rate as a multiple of that of the cross-validated one."""
-    choice: ThresholdChoice | None = None
-    """Set by the step `match-threshold`."""
 
 
 class Refit(ReportModel):
@@ -435,10 +415,6 @@ class Evaluation(ReportModel):
     """What the model is for. A package stores it in a separate file."""
     thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The report's curve for a binary classifier with probabilities. A package omits it."""
-    threshold_choices: tuple[ThresholdChoice, ...] = Field(
-        default=(), exclude_if=lambda value: not value
-    )
-    """The automatic threshold of the evaluated fit. A package adds that of the final fit."""
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -446,8 +422,7 @@ class Evaluation(ReportModel):
         refit = [self.refit.describe(may_be_sampled=bool(self.sample))] if self.refit else []
         sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
         goal = [f"The objective is to {self.objective.describe()}."] if self.objective else []
-        chosen = [one.note for one in self.threshold_choices[-1:]]
-        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *chosen, *goal)
+        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *goal)
 
     @property
     def accepted(self) -> bool:

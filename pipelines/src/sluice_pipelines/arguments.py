@@ -32,8 +32,6 @@ class TaskArguments(NamedTuple):
     train: dict[str, Any]
     search: dict[str, Any]
     """Empty without a search."""
-    match: dict[str, Any]
-    """Empty unless the threshold is automatic."""
     demands: dict[str, Any]
     project: dict[str, Any]
 
@@ -69,7 +67,6 @@ def build_arguments(project: Project) -> TaskArguments:
             | (_name_owner(project) if project.features.select else {})
         ),
         search=pack(_ask_for_search(project)),
-        match=pack(_ask_for_match(project)),
         demands=pack(
             {"acceptance": _list_rules(project, on_serving=False)}
             | _select_sections(whole, "champion", "checks", "slices", "protected", "seed")
@@ -123,20 +120,6 @@ def _ask_for_threshold(project: Project) -> dict[str, Any]:
     stated = as_parameter(project.target) | as_parameter(project).get("objective", {})
     wanted = _select_sections(stated, "positive", "goal", "costs")
     return {"threshold": wanted | _describe_folds(project)}
-
-
-def _ask_for_match(project: Project) -> dict[str, Any]:
-    """Return the fields of a `MatchPlan`, if training chooses the threshold."""
-    if project.target.threshold != AUTO:
-        return {}
-    whole = as_parameter(project)
-    return (
-        _select_sections(whole, "target", "time")
-        | _select_sections(whole.get("objective", {}), "goal", "costs")
-        | {"features": list(project.features.names)}
-        | _name_views(project)
-        | _name_replaced(project)
-    )
 
 
 def _describe_folds(project: Project) -> dict[str, Any]:

@@ -47,7 +47,6 @@ LIBRARIES: Final = (
     "sluice_components.package.stage",
     "sluice_components.register.stage",
     "sluice_components.refit.stage",
-    "sluice_components.match_threshold.stage",
     "sluice_components.evaluate.show",
     "sluice_components.package.signature",
     "alembic.config",

@@ -91,8 +91,6 @@ class TrainingResult:
     """The comparison with the champion, if the project has one."""
     built: Path | None = None
     """The package that this run built. A reused version has the evaluation of an earlier run."""
-    threshold_note: str = ""
-    """How the automatic threshold was chosen, if the project has one."""
     signed_by: str = ""
     """The ID of the key with which this run signed the package, if it did."""
 
@@ -231,7 +229,6 @@ def build_result(
         serving=unpack_report(ServingReport, facts.get("serving")),
         champion=unpack_report(Comparison, told.get("champion")),
         built=Path(outputs["package"].path),
-        threshold_note=outputs["package"].metadata.get("threshold_note", ""),
         signed_by=facts.get("signed_by", ""),
         refit_rows=None if refit_rows is None else int(refit_rows),
     )

@@ -197,8 +197,6 @@ Steps that call a server get four."""
 
 def find_step_of_task(task: str) -> str:
     """Return the step whose settings apply to a task."""
-    if task.startswith("match-threshold"):  # it also loads the tables and the champion
-        return "evaluate"
     return "tune" if _TRIALS.fullmatch(task) else task
 
 

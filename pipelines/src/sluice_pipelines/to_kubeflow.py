@@ -91,7 +91,7 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
         configure_task(added, step, settings, graph.secrets)
         if step in ENGINE_STEPS:
             add_secret_variables(added, settings, graph.engine_secrets)
-        if task.name == "evaluate":
+        if step == "evaluate":
             add_secret_variables(added, settings, graph.view_secrets)
         if plan := task.arguments.get("privacy"):
             add_privacy_variables(added, settings, PrivacyPlan.model_validate(unpack(plan)))

@@ -11,7 +11,6 @@ from typing import Any, Final, NamedTuple
 from sluice_components.deploy.step import deploy
 from sluice_components.evaluate.step import evaluate
 from sluice_components.ingest.step import fingerprint, ingest
-from sluice_components.match_threshold.step import match_threshold
 from sluice_components.materialize.step import fill
 from sluice_components.package.step import package
 from sluice_components.parameter import pack
@@ -134,14 +133,9 @@ class _GraphBuilder(TaskList):
         self._given = given
         ingested, validated, parts = self._prepare_data()
         rows, holdout = self._add_reviews(parts), parts["holdout"]
-        fitted, current = self._train(rows), self._find_champion()
-        model = self._match_threshold(fitted, current, train=rows, holdout=holdout)
-        evaluated = self._evaluate(model, rows, holdout, current)
-        final_model, final_rows = model, rows
-        if self._project.refit:
-            refitted = self._refit(fitted, validated["clean"], rows)
-            final_rows = refitted["rows"]
-            final_model = self._match_threshold(refitted["model"], current, train=final_rows)
+        model = self._train(rows)
+        evaluated = self._evaluate(model, rows, holdout)
+        final_model, final_rows = self._refit(model, validated["clean"], rows)
         contents = {
             "model": final_model,
             "raw": ingested["raw"],
@@ -243,24 +237,13 @@ class _GraphBuilder(TaskList):
             found = {f"found_{n}": task["found"] for n, task in enumerate(tasks, 1)}
         return found
 
-    def _match_threshold(
-        self, fitted: TaskOutput, current: str | TaskOutput, **rows: TaskOutput
-    ) -> TaskOutput:
-        """Return the model with its final threshold, in a step of its own to keep fits cached."""
-        if not self._arguments.match:
-            return fitted
-        arguments = {"fitted": fitted, "plan": self._arguments.match, "champion": current, **rows}
-        return self.add(match_threshold, arguments, variables=_THREADS)["model"]
-
-    def _evaluate(
-        self, model: TaskOutput, rows: TaskOutput, holdout: TaskOutput, current: str | TaskOutput
-    ) -> Task:
+    def _evaluate(self, model: TaskOutput, rows: TaskOutput, holdout: TaskOutput) -> Task:
         arguments = {
             "model": model,
             "train": rows,
             "holdout": holdout,
             "demands": self._arguments.demands,
-            "champion": "" if self._project.champion is None else current,
+            "champion": self._find_champion(),
             "title": f"{self._project.name}: evaluation",
         }
         # The champion may have feature views even if this project has none.
@@ -268,7 +251,7 @@ class _GraphBuilder(TaskList):
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:
-        if self._project.champion is None and not self._arguments.match:
+        if self._project.champion is None:
             return ""
         arguments = {
             "tracking_uri": self._given.tracking_uri,
@@ -277,7 +260,12 @@ class _GraphBuilder(TaskList):
         # Never cached: the champion can change between runs.
         return self.add(champion, arguments, is_cached=False).returned
 
-    def _refit(self, model: TaskOutput, clean: TaskOutput, rows: TaskOutput) -> Task:
+    def _refit(
+        self, model: TaskOutput, clean: TaskOutput, rows: TaskOutput
+    ) -> tuple[TaskOutput, TaskOutput]:
+        """Return the model to package and the rows on which it was fitted."""
+        if not self._project.refit:
+            return model, rows
         # It does not depend on `evaluate`, so that a new champion or rule costs no further fit.
         arguments = {
             "evaluated": model,
@@ -286,7 +274,8 @@ class _GraphBuilder(TaskList):
             "split": self._arguments.plan,
             "plan": self._arguments.train,
         }
-        return self.add(refit, arguments, variables=_THREADS)
+        task = self.add(refit, arguments, variables=_THREADS)
+        return task["model"], task["rows"]
 
     def _test_serving(self, packaged: TaskOutput, holdout: TaskOutput) -> dict[str, TaskOutput]:
         """Return the serving test's report keyed by input name, or nothing without a test."""

@@ -26,7 +26,6 @@ from sluice_components.evaluate.champion import load_champion
 from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.source_kind import pin_versions
 from sluice_components.ingest.stage import ingest_plain
-from sluice_components.match_threshold.stage import restore_threshold
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
@@ -180,10 +179,9 @@ class _Remake:
             yield f"the hold-out rows differ{counts}"
 
     def train(self) -> Iterator[str]:
-        """Fit the estimator, reusing the result of any search and of matching the champion."""
+        """Fit the estimator, reusing the result of any search instead of repeating it."""
         file = self._path("model")
-        facts = train_plain(self._path("train"), self._arguments.train, file)
-        self._facts = restore_threshold(facts, self._recorded)
+        self._facts = train_plain(self._path("train"), self._arguments.train, file)
         contract, selection = self._recorded.contract, self._facts.get("selection")
         if others := tuple(list_other_features(contract, self._project.features, selection)):
             yield from others
@@ -221,8 +219,7 @@ class _Remake:
         paths = {name: self._path(name) for name in ("clean", "train", "model")}
         paths["rows"] = paths["train"]
         split = self._plan_split(REFIT_SAMPLE_KEY)
-        facts = refit_plain(paths, split, self._arguments.train, self._facts)
-        self._facts = restore_threshold(facts, self._recorded)
+        self._facts = refit_plain(paths, split, self._arguments.train, self._facts)
         if self._is_other("refit", self._facts["training_digest"]):
             counts = _format_counts(self._data.get("refit_rows"), self._facts["rows"])
             yield f"the final fit uses different rows{counts}"

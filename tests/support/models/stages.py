@@ -6,7 +6,6 @@ from typing import Any
 import pandas as pd
 from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.stage import ingest_plain
-from sluice_components.match_threshold.stage import match_threshold_plain
 from sluice_components.package.stage import package_plain
 from sluice_components.project.config import Project
 from sluice_components.refit.stage import refit_plain
@@ -46,19 +45,12 @@ def run_stages(
     unused = (str(folder / "quarantine"), str(folder / "page"))
     validate_plain(paths["raw"], arguments.validate["schema"], paths["clean"], *unused, 0.5)
     split_plain(paths["clean"], arguments.plan, paths["train"], paths["holdout"])
-    reference = f"{champion.folder}#{champion.digest}" if champion else ""
-
-    def match(facts: dict[str, Any], *tables: str) -> dict[str, Any]:
-        files = {"fitted": paths["model"], "model": str(folder / "matched")}
-        files |= {name: paths[name] for name in tables}
-        return match_threshold_plain(files, arguments.match, reference, facts)
-
-    facts = match(train_plain(paths["train"], arguments.train, paths["model"]), "train", "holdout")
+    facts = train_plain(paths["train"], arguments.train, paths["model"])
     evaluate_plain(
         paths,
         arguments.demands,
         facts["training_digest"],
-        reference,
+        f"{champion.folder}#{champion.digest}" if champion else "",
         project.name,
         facts.get("interval"),
         selection=facts.get("selection"),
@@ -68,7 +60,6 @@ def run_stages(
         paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}
         facts = refit_plain(paths, arguments.plan, arguments.train, facts)
         paths["train"] = paths["rows"]
-        facts = match(facts, "train")
     origin = {"raw_digest": raw["digest"]}
     package_plain(paths, arguments.project, origin, facts["warnings"], tuned=facts.get("threshold"))
     return ModelPackage.open(paths["package"])

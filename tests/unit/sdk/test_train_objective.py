@@ -47,19 +47,6 @@ def test_a_chosen_threshold_is_reproducible(client, first):
     assert client.verify(first.model).differences == ()
 
 
-def test_a_threshold_that_matched_the_champion_is_reproducible_after_its_promotion(client, first):
-    rows = draw(0.06, seed=3)
-    run = client.train(rows, target="risk")
-    registry = open_workspace(run.model.workspace)
-    registry.set_registered_model_alias("risk", "champion", str(run.model.version))
-    try:
-        assert "threshold was moved" in " ".join(run.notes)
-        assert client.verify(run.model).differences == ()
-        assert client.train(rows, target="risk").model == run.model
-    finally:
-        registry.set_registered_model_alias("risk", "champion", str(first.model.version))
-
-
 def test_a_threshold_applies_to_the_rare_class_and_confidence_to_the_predicted_one(client):
     run = client.train(draw(0.04), target="risk", name="fixed", threshold=0.1, objective="detect")
 

@@ -212,7 +212,6 @@ def evaluate(
         refit=refit if config.refit else None,
         sample=read_sample(train.frame.attrs),
         output_rule=None if config.output_rule == NO_RULE else config.output_rule,
-        threshold_choices=(config.tuned.choice,) if config.tuned and config.tuned.choice else (),
         performance=performance,
         segments=tuple(measure_segments(one, frame, predictions, performance) for one in segments),
     )

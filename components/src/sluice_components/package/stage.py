@@ -243,7 +243,7 @@ def package_plain(  # noqa: PLR0913 - the pipeline's arguments
         origin: Fields of `Origin`, except the number of training rows.
         warnings: The warnings that scikit-learn issued during fitting.
         estimator: The estimator chosen by a search, which replaces the project's.
-        tuned: This model's automatic threshold as packed by an earlier step, if any.
+        tuned: This model's automatic threshold as packed by `train` or `refit`, if any.
 
     Returns:
         The package's digest and name, whether it was accepted, and the compilation result.
@@ -253,17 +253,13 @@ def package_plain(  # noqa: PLR0913 - the pipeline's arguments
     train = read_frame(paths["train"])
     found = Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes())
     counts = _count_rows(paths["train"], train, found)
-    final = unpack_report(TunedThreshold, tuned) or TunedThreshold()
-    if found.refit and final.choice:
-        choices = (*found.threshold_choices, final.choice)
-        found = found.model_copy(update={"threshold_choices": choices})
     inputs = PackageInputs(
         model=pickle.loads(Path(paths["model"]).read_bytes()),  # noqa: S301 - made by `train`
         train=train,
         found=found,
         origin=TypeAdapter(Origin).validate_python(origin | counts),
         warnings=tuple(warnings),
-        rule=final.rule,
+        rule=(unpack_report(TunedThreshold, tuned) or TunedThreshold()).rule,
         holdout=_read_holdout(paths["holdout"], train, found) if "holdout" in paths else None,
     )
     digest = package(inputs, wanted, Path(paths["package"]))
@@ -273,7 +269,6 @@ def package_plain(  # noqa: PLR0913 - the pipeline's arguments
         "name": wanted.registered_name,
         "accepted": inputs.found.accepted,
         **({"refit_rows": len(train)} if found.refit else {}),
-        **({"threshold_note": final.choice.note} if final.choice else {}),
         "engine": compilation.engine,
         "compilation": shorten_names([compilation.describe()])[0],
     }

@@ -62,8 +62,7 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
     if (tuned := unpack_report(TunedThreshold, evaluated.get("threshold"))) and tuned.rule:
         plan = plan | {"threshold": plan["threshold"] | {"positive": tuned.rule.positive}}
     threshold = find_threshold(fitted, rows, plan | chosen | {"features": as_parameter(features)})
-    kept = {"selection": evaluated["selection"]} if selection and threshold else {}
-    return fitted.facts() | chosen | threshold | kept | {"training_digest": digest}
+    return fitted.facts() | chosen | threshold | {"training_digest": digest}
 
 
 def _select_rows(clean: str, plan: SplitPlan) -> pd.DataFrame:

@@ -22,7 +22,7 @@ from sluice_package.objective import (
 from sluice_package.portable.output_rule import OutputRule
 
 from sluice_components.errors import TargetError, TrainingError
-from sluice_components.evaluation_report import MAX_FLAG_FACTOR, TunedThreshold
+from sluice_components.evaluation_report import TunedThreshold
 from sluice_components.holdout_predictions import class_texts
 from sluice_components.model_inputs import class_text, select_inputs, select_target
 from sluice_components.objective import (
@@ -44,8 +44,6 @@ _BAND: Final = np.linspace(0.8, 1.2, 21)
 """Multiples of the flag rate whose thresholds are averaged, which centres the result in a gap."""
 _SEPARATED: Final = 0.7
 """A model with this precision and recall on its training rows counts as separating them."""
-_FACTORS: Final = np.geomspace(1 / MAX_FLAG_FACTOR, MAX_FLAG_FACTOR, 71)
-"""The multiples of the flag rate for which alternative thresholds are listed, 2% apart."""
 _STANDARD_ERRORS: Final = 3
 _EDGE: Final = 1e-6
 """The smallest distance of a probability from 0 and 1."""
@@ -119,17 +117,11 @@ def tune_threshold(
         scores[held] = found[held]
         learned.append(found[~unused])
     threshold = choose_threshold(scores, is_positive, plan.costs)
-    rate, new_rate = (float((one >= threshold).mean()) for one in (np.concatenate(learned), scores))
-    final = _score(model, rows, plan)
-    separates = _separates(final >= threshold, is_positive)
-    if plan.costs is None and not separates:
-        threshold = _transfer(threshold, final, rate or is_positive.mean())
-    return TunedThreshold(
-        rule=OutputRule(positive=plan.positive, threshold=threshold),
-        warning=warning,
-        bias=rate / new_rate if rate and new_rate else 1.0,
-        alternatives=_list_alternatives(scores if separates else final, threshold),
-    )
+    if plan.costs is None:
+        rate = float((np.concatenate(learned) >= threshold).mean())
+        threshold = _transfer(threshold, _score(model, rows, plan), is_positive, rate)
+    rule = OutputRule(positive=plan.positive, threshold=threshold)
+    return TunedThreshold(rule=rule, warning=warning)
 
 
 def _check_counts(counts: dict[str, int]) -> str:
@@ -193,34 +185,20 @@ def _score(model: Any, rows: pd.DataFrame, plan: ThresholdPlan) -> Scores:
         ) from error
 
 
-def _separates(flags: Mask, is_positive: Mask) -> bool:
-    """If a model separates its training rows, their ranks say nothing about new rows in between."""
-    return bool((flags & is_positive).sum() / max(flags.sum(), is_positive.sum()) >= _SEPARATED)
-
-
-def _list_cuts(scores: Scores) -> tuple[Scores, Scores]:
-    """Return the thresholds between distinct scores, and the share of rows that each one flags."""
-    levels, counts = np.unique(scores, return_counts=True)
-    return (levels[:-1] + levels[1:]) / 2, 1 - np.cumsum(counts)[:-1] / len(scores)
-
-
-def _transfer(threshold: float, final: Scores, rate: float) -> float:
+def _transfer(threshold: float, final: Scores, is_positive: Mask, rate: float) -> float:
     """Return the threshold at which the final model flags this share of its own training rows.
 
-    The scale of a weak model's probabilities differs between fits, but its ranks transfer well.
+    The scale of a weak model's probabilities differs between fits, but its ranks transfer well. If
+    a model separates its training rows, their ranks say nothing about new rows in between.
     """
-    cuts, rates = _list_cuts(final)
-    return _round(cuts[np.abs(np.log(rates / rate)).argmin()]) if len(cuts) else threshold
-
-
-def _list_alternatives(scores: Scores, threshold: float) -> tuple[tuple[float, float], ...]:
-    """Return the threshold and others, each with its flag rate as a multiple of the first one's."""
-    (cuts, rates), own = _list_cuts(scores), float((scores >= threshold).mean())
-    if not own or not len(cuts):
-        return ()
-    places = np.unique([np.abs(np.log(rates / (own * one))).argmin() for one in _FACTORS])
-    others = ((_round(cuts[one]), round(float(rates[one]) / own, 4)) for one in places)
-    return ((threshold, 1.0), *(one for one in others if one[1] not in {0, 1}))
+    levels, counts = np.unique(final, return_counts=True)
+    flags = final >= threshold
+    overlap = (flags & is_positive).sum() / max(flags.sum(), is_positive.sum())
+    if len(levels) == 1 or overlap >= _SEPARATED:
+        return threshold
+    above = 1 - np.cumsum(counts)[:-1] / len(final)
+    best = int(np.abs(np.log(above / (rate or is_positive.mean()))).argmin())
+    return _round(levels[best : best + 2].mean())
 
 
 def _minimize_cost(scores: Scores, is_positive: Mask, costs: Costs) -> float:

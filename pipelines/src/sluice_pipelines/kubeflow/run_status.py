@@ -79,7 +79,7 @@ def _collect_steps(tasks: Sequence[Any]) -> tuple[Step, ...]:
 def _find_place(task: str) -> tuple[int, bool, int]:
     """Return a task's sort key. Trial tasks come before `tune`, in numeric order."""
     number = task.rpartition("-")[2]
-    step = "package" if task == "match-threshold-2" else find_step_of_task(task)  # after `refit`
+    step = find_step_of_task(task)
     return list(STEPS).index(step), step == task, int(number) if number.isdigit() else 1
 
 
