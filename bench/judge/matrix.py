@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-from matrix_models import PROBLEMS, Problem, list_faults, load_models
+from matrix_models import FURTHER_PROBLEMS, PROBLEMS, Problem, list_faults, load_models
 from record import CONSOLE, Claim, Options, Report, options
 from shadow_runs import (
     PATTERNS,
@@ -30,7 +30,7 @@ MIN_CLASS_ROWS = 30
 
 
 def build_population(
-    stable: pd.DataFrame, candidate: pd.DataFrame, labels: Any, positive: str | None
+    stable: pd.DataFrame, candidate: pd.DataFrame, labels: Any, positive: str | None = None
 ) -> Population:
     """Combine two models. Stable approves what it does not flag, or its lowest 80% of amounts."""
     if "confidence" not in stable:
@@ -111,8 +111,9 @@ def run_problem(problem: Problem, given: Options) -> Iterator[dict[str, Any]]:
             runs = []
             for run in range(given.runs):
                 rollout = create_rollout(gates, objective, has_guardrails=True)
-                rollout.start(rows.draw(given.rng(number, run), problem.shadow_rows, DAYS, pattern))
-                *_, last = follow(rollout, list_checks(3.1, DAYS, GROWTH))
+                rng = given.rng(number, run)
+                rollout.start(rows.draw(rng, problem.shadow_rows, DAYS, pattern))
+                *_, last = follow(rollout, list_checks(3 * GROWTH ** rng.random(), DAYS, GROWTH))
                 runs.append(last)
             summary = summarize(runs)
             CONSOLE.print(f"  {pattern}: {format_summary(summary)}")
@@ -139,9 +140,10 @@ def check_cells(rows: list[dict[str, Any]]) -> Iterator[Claim]:
 
 def main() -> int:
     """Run the matrix."""
-    given = options(__doc__, runs=100, quick=1)
+    problems = {one.name: one for one in (*PROBLEMS, *FURTHER_PROBLEMS)}
+    given = options(__doc__, runs=20, quick=1, parts=list(problems))
     report = Report(name="matrix", options=given)
-    rows = [row for problem in PROBLEMS for row in run_problem(problem, given)]
+    rows = [row for name in given.parts for row in run_problem(problems[name], given)]
     return report.write(rows, list(check_cells(rows)))
 
 

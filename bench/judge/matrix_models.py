@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from importlib.metadata import distribution
+from tempfile import mkdtemp
 from typing import Any
 
 import numpy as np
@@ -20,6 +21,8 @@ from sluice_package.objective import read_objective
 SCRATCH = FOLDER / "matrix"
 ROOT = FOLDER.parents[1]
 FLIGHT_INPUTS = ["month", "day", "sched_dep_time", "carrier", "origin", "distance"]
+HEALTH_INPUTS = ("coins", "idp", "income", "xage", "female", "physlm", "disea", "hlthf", "hlthp")
+STOP_INPUTS = ("MDC", "lat", "long", "policePrecinct", "neighborhood")
 MAX_LIVE_ROWS = 150_000
 
 
@@ -35,14 +38,17 @@ class Problem:
     objective: str | None = None
 
 
-def read_public(package: str, item: str, target: str, unused: tuple[str, ...] = ()) -> pd.DataFrame:
-    """Read a table of Rdatasets."""
+def read_public(
+    package: str, item: str, target: str, unused: tuple[str, ...] = (), keep: tuple[str, ...] = ()
+) -> pd.DataFrame:
+    """Read a table of Rdatasets, without the unused columns or with only the kept inputs."""
     file = SCRATCH / f"{item}.csv"
     if not file.exists():
         script = ROOT / "bench" / "pipeline" / "public_table.py"
         uv = [str(ROOT / ".uv" / "bin" / "uv"), "run", "--quiet", "--python", sys.executable]
         subprocess.run([*uv, "--script", str(script), package, item, str(file)], check=True)
-    return pd.read_csv(file).drop(columns=list(unused)).dropna().rename(columns={target: "y"})
+    rows = pd.read_csv(file, usecols=[*keep, target] if keep else None)
+    return rows.drop(columns=list(unused)).dropna().rename(columns={target: "y"})
 
 
 def read_flights(target: Callable[[Any], Any], *, has_left: bool) -> pd.DataFrame:
@@ -75,6 +81,29 @@ PROBLEMS = (
 )
 
 
+FURTHER_PROBLEMS = (
+    Problem(
+        "crashes",
+        lambda: read_public("DAAG", "nassCDS", "dead", ("caseid", "injSeverity", "weight")),
+        6_000,
+        150_000,
+    ),
+    Problem(
+        "doctor visits",
+        lambda: read_public("sampleSelection", "RandHIE", "mdvis", keep=HEALTH_INPUTS),
+        4_000,
+        60_000,
+    ),
+    Problem(
+        "police stops",
+        lambda: read_public("carData", "MplsStops", "problem", keep=STOP_INPUTS),
+        8_000,
+        60_000,
+    ),
+)
+"""Tables that played no part in the design of the gates."""
+
+
 def load_models(problem: Problem, seed: int) -> dict[str, Any]:
     """Return the live labels, each model's predictions, and stable's objective and drafted gates.
 
@@ -99,8 +128,8 @@ def _train(problem: Problem, seed: int) -> dict[str, Any]:
     live = rows[5 * size // 2 :][:MAX_LIVE_ROWS]
     found: dict[str, Any] = {}
     models = {}
+    client = sluice.Client(workspace=mkdtemp(dir=SCRATCH))
     for name, part in parts.items():
-        client = sluice.Client(workspace=SCRATCH / f"{PROBLEMS.index(problem)}-{seed}-{name[0]}")
         run = client.train(part, target="y", name="model", objective=problem.objective)
         model = client.load_model(run.model)
         models[name] = model.predict(live.drop(columns="y"), errors="report")

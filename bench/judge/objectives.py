@@ -1,20 +1,35 @@
-"""Verdicts on rare classes, scores, selective labels and chains of releases, on simulated rows."""
+"""Verdicts on rare classes, scores, amounts, selective labels and chains of releases.
+
+The parts `demands` and `limits` have independent rows. The other parts vary their cases.
+"""
 
 import sys
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
-from functools import partial
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from math import inf
-from typing import Any
 
 import numpy as np
+from objective_cases import (
+    ACCURACY,
+    BINARY,
+    STOPPED,
+    Case,
+    add_classes,
+    add_segments,
+    add_users,
+    build_table,
+    list_amount_cases,
+    list_label_cases,
+    list_limit_cases,
+    list_rare_cases,
+    list_score_cases,
+)
 from record import CONSOLE, Claim, Options, Report, kept, options
 from shadow_runs import (
-    OPEN,
     PAUSED,
     PROMOTED,
     ROLLED_BACK,
-    Population,
     Run,
     create_rollout,
     format_summary,
@@ -22,134 +37,27 @@ from shadow_runs import (
     run_until_stopped,
     summarize,
 )
-from sklearn.metrics import roc_auc_score
-from sluice_core.tally import ModelObjective
 from sluice_core.types import ActionVerb
 from sluice_operator.judge.e_values import FloatArray
 
-BINARY = ModelObjective(goal="detect", positive="1", has_probabilities=True)
-ACCURACY = {
-    "metric": "Accuracy",
-    "comparison": "Paired",
-    "margin": 0.02,
-    "tolerance": 0.01,
-    "minSamples": 2000,
-}
 DAYS, GROWTH, RELEASES = 90, 1.2, 20
-CELLS = np.array([[0, 0, 1, 1], [0, 1, 0, 1]], dtype=bool)
-
-
-@dataclass(frozen=True)
-class Case:
-    """A candidate, a gate, and the outcome that is expected or must be rare."""
-
-    name: str
-    population: Population
-    expected: str = ""
-    most_samples: float = inf
-    gate: Mapping[str, Any] | None = None
-    pattern: str = "complete"
-    wrong: tuple[str, float] | None = None
-    is_accepted: bool = False
-    rows: int = 150_000
-    first_day: float = 2.0
-
-
-def compute_sigmoid(logits: FloatArray) -> FloatArray:
-    """Convert log odds to probabilities."""
-    return 1 / (1 + np.exp(-logits))
-
-
-def build_table(positives: tuple[int, ...], negatives: tuple[int, ...]) -> Population:
-    """Return rows that neither model, the candidate, stable or both flag, in these numbers."""
-    flags = np.tile(CELLS, 2).repeat((*positives, *negatives), axis=1)
-    return Population.from_scores(1.0 * flags, flags, np.arange(flags.shape[1]) < sum(positives))
-
-
-def list_rare_cases(rng: np.random.Generator) -> Iterator[Case]:
-    """Yield candidates for 1% positives, where stable has about 50% recall and precision."""
-    signal, first, second = rng.standard_normal((3, 1_500_000))
-    truth = rng.random(len(signal)) < compute_sigmoid(3.5 * signal - 9.15)
-    stable, twin, noisy = signal + 0.15 * first, signal + 0.15 * second, signal + 0.55 * second
-
-    def flag(score: FloatArray, share: float = 0.01) -> Population:
-        flags = np.stack(
-            (stable > np.quantile(stable, 0.99), score > np.quantile(score, 1 - share))
-        )
-        return Population.from_scores(compute_sigmoid(np.stack((stable, score))), flags, truth)
-
-    yield Case("catches nothing", flag(twin, 0), ROLLED_BACK, 70)
-    yield Case("equal", flag(twin), PROMOTED, 500, first_day=6)
-    reported = "only positives, at once"
-    yield Case("equal", flag(twin), PROMOTED, 500, pattern=reported, first_day=6)
-    yield Case("0.6 times the flags", flag(stable, 0.006), PAUSED)
-    yield Case("twice the flags", flag(stable, 0.02), PAUSED, first_day=6)
-    yield Case("twice the flags, accepted", flag(stable, 0.02), PROMOTED, 150, is_accepted=True)
-    yield Case("worse behind that, accepted", flag(noisy, 0.02), ROLLED_BACK, 300, is_accepted=True)
-    edge = partial(Case, wrong=(PROMOTED, 0.05), first_day=6)
-    yield edge("recall at the margin", build_table((45, 5, 10, 40), (9825, 25, 20, 30)))
-    yield edge("flags at the margin", build_table((45, 5, 5, 45), (9820, 30, 10, 40)))
-    tolerated = build_table((85, 15, 20, 80), (19655, 45, 40, 60))
-    yield edge("recall at the tolerance", tolerated, wrong=(ROLLED_BACK, 0.01))
-    cost = {"metric": "Cost", "costs": {"falsePositive": 1, "falseNegative": 3}}
-    yield edge("cost at the margin", build_table((45, 5, 7, 43), (9826, 24, 20, 30)), gate=cost)
-
-
-def list_score_cases(rng: np.random.Generator) -> Iterator[Case]:
-    """Yield candidates for the probabilities of an event in about a quarter of the rows."""
-    signal, first, second = rng.standard_normal((3, 300_000))
-    logits = 1.2 * signal - 1.4
-    truth, stable = rng.random(len(signal)) < compute_sigmoid(logits), logits + 0.2 * first
-
-    def score(candidate: FloatArray) -> Population:
-        both = np.stack((stable, candidate))
-        return Population.from_scores(compute_sigmoid(both), both > 0, truth)
-
-    brier, ranking = (
-        partial(Case, gate={"metric": one}, rows=18_000) for one in ("BrierScore", "Ranking")
-    )
-    yield brier("Brier, retrained", score(logits + 0.2 * second), PROMOTED)
-    yield brier("Brier, doubled odds", score(stable + np.log(2)), ROLLED_BACK, 2200)
-    yield ranking("AUC, doubled odds", score(stable + np.log(2)), PROMOTED)
-    noises = np.linspace(0.3, 1.5, 13)
-    aucs = [roc_auc_score(truth, logits + one * second) for one in noises]
-    losses = roc_auc_score(truth, stable) - np.array(aucs)
-    large, margin, tolerance = (
-        score(logits + noise * second) for noise in np.interp((0.09, 0.02, 0.01), losses, noises)
-    )
-    yield ranking("AUC, 0.09 lower", large, ROLLED_BACK, 450)
-    yield ranking("AUC at the margin", margin, wrong=(PROMOTED, 0.05), first_day=6)
-    yield ranking("AUC at the tolerance", tolerance, wrong=(ROLLED_BACK, 0.01), first_day=6)
-
-
-def list_label_cases(rng: np.random.Generator) -> Iterator[Case]:
-    """Yield candidates that gain or lose 2 to 4 points of accuracy, with undeclared label bias."""
-    signal, first, second = rng.standard_normal((3, 500_000))
-    truth = rng.random(len(signal)) < compute_sigmoid(2.5 * signal - 1.5)
-    both = signal + 0.2 * np.stack((first, second))
-
-    def cut(stable: float, candidate: float) -> Population:
-        flags = both > np.array([[stable], [candidate]])
-        return Population.from_scores(compute_sigmoid(both), flags, truth)
-
-    case = partial(Case, gate=ACCURACY, rows=18_000, wrong=(PROMOTED, 0.01))
-    eager, timid, not_back = cut(0.62, 0.18), cut(0.62, 1.15), (ROLLED_BACK, 0.01)
-    yield case("worse, more flags", eager, pattern="negatives late")
-    yield case("better", cut(0.3, 0.62), PROMOTED, pattern="negatives late", wrong=not_back)
-    yield case("worse, fewer flags", timid, pattern="positives late")
-    yield case("worse, more flags", eager, OPEN, pattern="only positives, at once")
-    yield case("worse, fewer flags", timid, OPEN, pattern="approved")
-    yield case("equal", cut(0.62, 0.62), pattern="random 30%", wrong=not_back)
+VARIANTS: Mapping[str, Callable[[Case, np.random.Generator], Case | None]] = {
+    "demands": lambda case, _: None if case.is_at_limit else case,
+    "limits": lambda case, _: case if case.is_at_limit else None,
+    "segments": add_segments,
+    "users": add_users,
+    "classes": add_classes,
+}
 
 
 def run_case(case: Case, rng: np.random.Generator) -> tuple[Run, float]:
     """Return the run, and the labels received when the status first reported their bias."""
-    gate = case.gate or {"metric": "Detection", "minSamples": 50}
-    rollout = create_rollout([{"name": "quality", **gate}], BINARY)
+    gates = [{"name": "quality", **case.gate}]
+    rollout = create_rollout(gates, case.objective, has_guardrails=case.has_guardrails)
     pairs = case.population.draw(rng, case.rows, DAYS, case.pattern)
     rollout.start(pairs)
     checks = list_checks(case.first_day, DAYS, GROWTH)
-    checks = [checks[0] // 2, *checks] if case.gate is ACCURACY else checks
+    checks = [checks[0] // 2, *checks] if case.reports_bias else checks
     run = run_until_stopped(rollout, checks)
     if case.is_accepted and run.outcome == PAUSED:  # only the further positives are counted
         rollout.act(ActionVerb.ACCEPT)
@@ -165,16 +73,17 @@ def check_case(case: Case, found: Mapping[str, float], reported: FloatArray) -> 
     """Yield the claims about one case."""
     name, runs = f"{case.name} ({case.pattern})", len(reported)
     if case.expected:
-        yield kept(f"{name} is not {case.expected}", 1 - found[case.expected], 0.01, runs)
-    if case.most_samples < inf:
-        claim = f"{name} needs {found['samples']:,.0f} samples, at most {case.most_samples:,.0f}"
-        yield Claim(claim=claim, holds=found["samples"] <= case.most_samples)
+        shares = {**found, STOPPED: found[ROLLED_BACK] + found[PAUSED]}
+        yield kept(f"{name} is not {case.expected}", 1 - shares[case.expected], 0.01, runs)
+    if (most := case.most_samples * case.design_effect) < inf:
+        claim = f"{name} needs {found['samples']:,.0f} samples, at most {most:,.0f}"
+        yield Claim(claim=claim, holds=found["samples"] <= most)
     if case.wrong:
         yield kept(f"{name} is {case.wrong[0]}", found[case.wrong[0]], case.wrong[1], runs)
     if case.pattern == "random 30%":
         yield kept("random labels are called biased", float((reported < inf).mean()), 0.01, runs)
-    elif case.gate is ACCURACY:
-        labels, limit = float(np.median(reported)), 300
+    elif case.reports_bias:
+        labels, limit = float(np.median(reported)), 300 * case.design_effect
         yield Claim(claim=f"{name}: bias reported after {labels:.0f} labels", holds=labels <= limit)
 
 
@@ -201,20 +110,35 @@ def report_chains(given: Options) -> Iterator[dict[str, object]]:
         yield {"case": f"chain {loss / 10}", "medianLoss": median, "largestLoss": most, **found}
 
 
-def main() -> int:
-    """Run all cases."""
-    given = options(__doc__, runs=1000, quick=20)
-    report, rng = Report(name="verdicts", options=given), given.rng()
-    rows: list[dict[str, object]] = []
-    claims: list[Claim] = []
-    cases = (*list_rare_cases(rng), *list_score_cases(rng), *list_label_cases(rng))
-    for number, case in enumerate(cases):
+def run_cases(given: Options, part: str) -> Iterator[tuple[dict[str, object], list[Claim]]]:
+    """Yield the results and the claims of each case of a variant."""
+    lists = (
+        list_rare_cases,
+        list_score_cases,
+        list_label_cases,
+        list_limit_cases,
+        list_amount_cases,
+    )
+    for plain in (case for list_cases in lists for case in list_cases(given.rng())):
+        if (case := VARIANTS[part](plain, given.rng())) is None:
+            continue
+        case = replace(case, name=f"{part}: {case.name}")
+        number = zlib.crc32(f"{case.name} {case.pattern}".encode())
         results = [run_case(case, given.rng(number, k)) for k in range(given.runs)]
         found = summarize([run for run, _ in results])
         CONSOLE.print(f"{case.name} ({case.pattern}): {format_summary(found)}")
-        rows.append({"case": case.name, "labels": case.pattern, **found})
-        claims += check_case(case, found, np.array([labels for _, labels in results]))
-    return report.write([*rows, *report_chains(given)], claims)
+        claims = check_case(case, found, np.array([labels for _, labels in results]))
+        yield {"case": case.name, "labels": case.pattern, **found}, list(claims)
+
+
+def main() -> int:
+    """Run the selected parts."""
+    given = options(__doc__, runs=1000, quick=2, parts=(*VARIANTS, "chains"))
+    report = Report(name="-".join(("verdicts", *given.parts)), options=given)
+    results = [one for part in given.parts if part in VARIANTS for one in run_cases(given, part)]
+    chains = report_chains(given) if "chains" in given.parts else ()
+    rows = [*(row for row, _ in results), *chains]
+    return report.write(rows, [claim for _, claims in results for claim in claims])
 
 
 if __name__ == "__main__":

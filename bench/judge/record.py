@@ -24,6 +24,8 @@ class Options:
     runs: int
     """Simulated runs per healthy scenario. Other scenarios use a fraction of this number."""
     seed: int
+    parts: tuple[str, ...] = ()
+    """The selected parts, for a benchmark that has several."""
 
     def rng(self, *scenario: int) -> np.random.Generator:
         """Return a scenario's random generator, which does not depend on earlier scenarios."""
@@ -77,14 +79,17 @@ class Report:
         return 0 if all(claim.holds for claim in claims) else 1
 
 
-def options(description: str, *, runs: int, quick: int) -> Options:
+def options(description: str, *, runs: int, quick: int, parts: Sequence[str] = ()) -> Options:
     """Parse the command-line options."""
     parser = ArgumentParser(description=description)
     parser.add_argument("--runs", type=int, default=runs, help="healthy runs per scenario")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--quick", action="store_true", help=f"smoke test with {quick} runs")
+    if parts:
+        parser.add_argument("--parts", nargs="+", choices=parts, help="by default, all of them")
     given = parser.parse_args()
-    return Options(runs=quick if given.quick else given.runs, seed=given.seed)
+    selected = tuple(getattr(given, "parts", None) or parts)
+    return Options(runs=quick if given.quick else given.runs, seed=given.seed, parts=selected)
 
 
 def progress() -> Progress:

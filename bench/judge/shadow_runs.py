@@ -2,13 +2,14 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
 from sluice_core.tally import ModelObjective
+from sluice_ledger.pair_log import USER_BUCKETS
 from sluice_operator.judge.e_values import BoolArray, FloatArray
 from sluice_operator.judge.pairs.rows import Values
 from sluice_operator.rollout.status import CONCERN_PAUSES
@@ -18,6 +19,8 @@ from sluice_operator.simulation.shadow import ShadowRollout
 DAY = 86_400
 LATE = 30 * DAY
 PROMOTED, ROLLED_BACK, PAUSED, OPEN = "promoted", "rolled back", "paused", "open"
+SHARES = (0.5, 0.25, 0.15, 0.1)
+"""Of the four segments or classes in the variants of a population."""
 PATTERNS = ("complete", "random 30%", "only positives", "positives late", "approved", "provisional")
 
 
@@ -32,6 +35,10 @@ class Population:
     """The outcome that is not reported, or provisional. Any other counts as a positive."""
     is_approved: BoolArray
     segments: Mapping[str, Values] = field(default_factory=dict)
+    is_positive: BoolArray | None = None
+    """Needed only if several classes are not reported."""
+    most_repetitions: int = 0
+    """If set, each draw is a named user, who sends the row between once and this often."""
 
     @classmethod
     def from_scores(cls, scores: FloatArray, flags: BoolArray, truth: BoolArray) -> "Population":
@@ -44,14 +51,30 @@ class Population:
             is_approved=~flags[0],
         )
 
+    def split_class(self, name: str, rng: np.random.Generator) -> "Population":
+        """Replace a class by four, which both models tell apart without errors."""
+        parts = rng.choice([f"{name}{letter}" for letter in "abcd"], len(self.labels), p=SHARES)
+        return replace(
+            self,
+            predictions=np.where(self.predictions == name, parts, self.predictions),
+            labels=np.where(self.labels == name, parts, self.labels),
+            is_positive=self.labels != self.usual,
+        )
+
     def draw(self, rng: np.random.Generator, rows: int, days: int, pattern: str) -> SimulatedPairs:
-        """Draw rows with replacement. A late label takes 15 to 30 days."""
-        drawn = rng.integers(len(self.labels), size=rows)
-        labels, late = self.labels[drawn], rng.uniform(LATE / 2, LATE, rows)
-        is_positive = labels != self.usual
+        """Draw rows with replacement. A late label takes 15 to 30 days, alike for one user."""
+        drawn, users = rng.integers(len(self.labels), size=rows), None
+        luck = rng.random(rows)
+        if self.most_repetitions:
+            repetitions = rng.integers(self.most_repetitions, size=rows) + 1
+            senders = np.arange(rows).repeat(repetitions)[:rows]
+            users = rng.integers(USER_BUCKETS, size=rows)[senders] + 1
+            drawn, luck = drawn[senders], luck[senders]
+        labels, late = self.labels[drawn], (1 + luck) * LATE / 2
+        is_positive = labels != self.usual if self.is_positive is None else self.is_positive[drawn]
         delays: dict[str, Callable[[], FloatArray]] = {
             "complete": lambda: np.zeros(rows),
-            "random 30%": lambda: np.where(rng.random(rows) < 0.3, 0, np.inf),
+            "random 30%": lambda: np.where(luck < 0.3, 0, np.inf),
             "only positives": lambda: np.where(is_positive, late, np.inf),
             "only positives, at once": lambda: np.where(is_positive, 0, np.inf),
             "positives late": lambda: late * is_positive,
@@ -67,6 +90,7 @@ class Population:
             delays=delays[pattern](),
             provisional=np.full(rows, self.usual) if pattern == "provisional" else None,
             segments={name: one[drawn] for name, one in self.segments.items()},
+            users=users,
         )
 
 

@@ -141,8 +141,8 @@ spec:
                             message: the duration is longer than a year; use at most 8760h
                         minCoverage:
                           description: Minimum share of each revision's mature predictions that must have
-                            a label. Below it, the gate has no data. LabelCoverage and Paired gates ignore
-                            the limit.
+                            a label. Below it, the gate has no data. LabelCoverage, Paired gates and gates
+                            with `positive` ignore the limit.
                           type: string
                           default: '0.8'
                           maxLength: 12

@@ -530,8 +530,8 @@ spec:
                             message: the duration is longer than a year; use at most 8760h
                         minCoverage:
                           description: Minimum share of each revision's mature predictions that must have
-                            a label. Below it, the gate has no data. LabelCoverage and Paired gates ignore
-                            the limit.
+                            a label. Below it, the gate has no data. LabelCoverage, Paired gates and gates
+                            with `positive` ignore the limit.
                           type: string
                           default: '0.8'
                           maxLength: 12
@@ -2264,6 +2264,10 @@ spec:
                     description: The revision that the stable one replaced.
                     type: string
                     maxLength: 128
+                  attempt:
+                    description: The attempt that ended with the promotion.
+                    type: integer
+                    minimum: 0
                   until:
                     description: When the gates stop counting.
                     type: string

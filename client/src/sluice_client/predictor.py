@@ -122,7 +122,7 @@ class _Base(Generic[Http]):
             warnings.warn(
                 f"the {kind} was stored, but matches no prediction yet; unless the prediction was"
                 " made in the last few seconds, check the request ID, and that the prediction is"
-                " not older than the ledger's retention (the chart value ledger.retentionDays)",
+                " not older than the ledger's retention (ledger.settings.retentionDays)",
                 SluiceWarning,
                 stacklevel=4,
             )

@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass, field
 
+USER_BUCKETS = 32
+"""Named users are spread over this many buckets, so that gates can measure their repetitions."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PairLogPage:
@@ -32,5 +35,7 @@ class PairLogPage:
     """The label before the change. None unless the change is a correction."""
     labels: tuple[str | None, ...] = ()
     """The label after the change, spelled like the predictions."""
+    users: tuple[int, ...] = ()
+    """The bucket of the mirrored request's user from 1, or 0 without a user."""
     segments: dict[str, tuple[str | None, ...]] = field(default_factory=dict)
     """The candidate's segment for each requested column, or None if it was not recorded."""

@@ -84,6 +84,7 @@ def _list_fields(chunk: Chunk, known: int) -> dict[str, Iterable[Any]]:
         "is_new": map(eq, chunk.sequences, chunk.formed),
         "previous_labels": chunk.previous_labels,
         "labels": chunk.labels,
+        "users": chunk.users or repeat(0),
     }
 
 

@@ -6,14 +6,23 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.plan_forecast import find_cluster_retention
 from sluice.services.retention import set_retention
 from sluice.services.target import Target
+from sluice_core.api.v1alpha1 import Spec
 from sluice_package.seal import seal
 from support.admission.objects import ERRORS, SLO, deployment, template
 from support.cli import command_line
 from support.cli.printed import assert_error
 from support.messages import assert_message
-from support.models.packages import LOAN_CONTRACT, amount_package, loan_profile, loans, write_model
+from support.models.packages import (
+    LOAN_CONTRACT,
+    amount_package,
+    loan_profile,
+    loans,
+    write_model,
+    write_segments,
+)
 
 BORROWING = deployment(gates=[], gateTemplates=[{"name": "house"}])
 
@@ -205,3 +214,21 @@ def test_of_two_classes_the_plan_guards_the_recall_of_the_smaller_one(tmp_path):
     (gate,) = (one for one in plan["builtinGateDetails"] if one["name"] == "class-recall")
     smaller = loans()[target].value_counts().idxmin()
     assert f"in the class '{smaller}'" in gate["harmIf"]
+
+
+@pytest.mark.parametrize("has_segments", [True, False])
+def test_the_plan_describes_segments_only_if_the_package_has_some(tmp_path, has_segments):
+    model = tmp_path / "model"
+    write_model(model, None)
+    if has_segments:
+        write_segments(model)
+    seal(model, contract=LOAN_CONTRACT, profile=loan_profile(), lineage={}, metrics={}, card="")
+    gate = plan_shadow(tmp_path, DETECTION, model={"uri": model.as_uri()})["gates"][0]
+    assert bool(gate["bySegment"]) is has_segments
+
+
+@pytest.mark.parametrize(("maturity", "days"), [("24h", 30), ("1440h", 90)])
+def test_the_assumed_retention_of_a_cluster_follows_the_maturity(maturity, days):
+    gates = [SLO, DETECTION | {"labels": {"maturity": maturity}}]
+    spec = Spec.model_validate(deployment(strategy={"type": "Shadow"}, gates=gates)["spec"])
+    assert find_cluster_retention(spec).days == days

@@ -84,8 +84,9 @@ spec:
             type: object
             properties:
               state:
-                description: Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too
-                  few rows so far) or Unknown (the ledger cannot be read).
+                description: Ok, Unverified (labels exist, but Decay is Unknown), Suspected (a large change
+                  that is not yet proven), Alarm, Waiting (too few rows so far) or Unknown (the ledger
+                  cannot be read).
                 type: string
                 maxLength: 128
               message:

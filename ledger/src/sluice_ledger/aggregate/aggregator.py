@@ -3,6 +3,7 @@
 Duplicates are dropped here and distinguished from conflicts. `Tally` counts what is accepted.
 """
 
+import zlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import cache, partial
@@ -31,6 +32,7 @@ from sluice_ledger.batch import (
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal
 from sluice_ledger.label_parser import is_impossible, is_lacked_class, labels_agree
+from sluice_ledger.pair_log import USER_BUCKETS
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from sluice_ledger.ticks import NEW_USER
 
@@ -147,8 +149,10 @@ class Aggregator:
 
     def _note_visit(self, one: Prediction | PredictionBlock) -> int:
         """Return `Answer.seen` of a prediction, and record its user."""
-        if one.mirrored or not one.subject:
+        if not one.subject:
             return 0
+        if one.mirrored:
+            return zlib.crc32(one.subject.encode(errors="replace")) % USER_BUCKETS + 1
         key = self._existing.users[one.subject], one.deployment
         seen = self._existing.visits.get(key, NEW_USER)
         if seen != self._position.tick:

@@ -43,7 +43,8 @@ class Answer(NamedTuple):
     confidence: float | None = None
     at: float = 0.0
     seen: int = 0
-    """Tick of the previous prediction of the same user and deployment; see `ticks.NEW_USER`."""
+    """Tick of the previous prediction of the same user and deployment; see `ticks.NEW_USER`.
+    A mirrored prediction is no visit, and has the bucket of its user instead."""
     sequence: int = 0
     segments: Mapping[str, str] | None = None
 

@@ -32,6 +32,8 @@ class Chunk(NamedTuple):
     previous_labels: Sequence[str | None]
     labels: Sequence[str | None]
     """The labels as they were submitted."""
+    users: Sequence[int] = ()
+    """See `PairLogPage.users`. Empty if no entry has a user."""
 
 
 def pack_chunks(commit: CommitRows, tick: int) -> Iterator[tuple[object, ...]]:
@@ -56,7 +58,9 @@ def _build_chunk(entries: Sequence[PairEntry]) -> Chunk:
     later = [one if one.sequence > two.sequence else two for _, one, two, _, _ in entries]
     formed, ticks = [one.sequence for one in later], [one.tick for one in later]
     sides = _build_side(first), _build_side(second)
-    return Chunk(*sides, sequences, formed, ticks, previous_labels, labels)
+    users = [one.seen * one.mirrored or two.seen * two.mirrored for _, one, two, _, _ in entries]
+    users = users if any(users) else []
+    return Chunk(*sides, sequences, formed, ticks, previous_labels, labels, users)
 
 
 def _build_side(answers: Sequence[Answer]) -> Side:

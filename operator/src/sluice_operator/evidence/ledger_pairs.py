@@ -71,6 +71,7 @@ def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:
         previous_labels=convert(page.previous_labels),
         labels=convert(page.labels),
         segments={column: _to_texts(names) for column, names in page.segments.items()},
+        users=np.array(page.users, dtype=np.intp) if any(page.users) else None,
     )
 
 

@@ -53,6 +53,9 @@ def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
         for gate in find_enforced_gates(spec)
         if gate.name in queries
     }
+    counted = {name for name, state in status.gates.items() if state.evidence.paired}
+    if status.follow_up.overturned and not counted <= queries.keys():
+        gates = {}  # the spec lacks a gate, and the others must not end its finding
     return replace(status.follow_up, gates=gates)
 
 

@@ -41,9 +41,9 @@ from sluice.services.hypotheses import (
 )
 from sluice.services.notices import warn_about_cluster
 from sluice.services.plan_forecast import (
-    CLUSTER_RETENTION,
     LabelForecast,
     LabelTraffic,
+    find_cluster_retention,
     format_assumptions,
     format_estimate,
 )
@@ -87,14 +87,14 @@ def build_plans(
             code="MissingDeployment",
         )
     warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
-    retention = place.read_retention() if isinstance(place, Home) else CLUSTER_RETENTION
-    forecast = partial(
-        LabelForecast, traffic=traffic, retention=retention, is_cluster=target.is_cluster
-    )
     plans = []
     for wanted in found.deployments:
         spec = place.in_force(wanted.spec, found.gates)
         model = read_model(spec.model.uri, target, workspace, Path(source).parent)
+        kept = place.read_retention() if isinstance(place, Home) else find_cluster_retention(spec)
+        forecast = partial(
+            LabelForecast, traffic=traffic, retention=kept, is_cluster=target.is_cluster
+        )
         plans.append(_build_plan(wanted, spec, target, model, forecast))
     return plans
 
@@ -125,6 +125,7 @@ def _build_plan(
         "steps": list(_list_steps(spec)),
         "gates": [
             _gate_to_dict(gate, own, spec)
+            | _describe_segments(gate, model)
             | forecast(gate=filled.gate(gate.name), spec=filled, figures=model.figures).to_dict()
             for gate in spec.gates
         ],
@@ -251,7 +252,6 @@ def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
         "detectLateHarm": bool(fill_gate(gate).detect_late_harm),
         "minSamples": gate.min_samples,
         **_describe_hypotheses(gate),
-        **_describe_segments(gate),
         "requestsNeeded": _count_requests(gate)
         if awaited or gate.role is GateRole.OBJECTIVE
         else None,
@@ -278,12 +278,13 @@ def _count_requests(gate: Gate) -> int | None:
     return None if requests == inf else round(float(f"{requests:.2g}"))
 
 
-def _describe_segments(gate: Gate) -> Plan:
+def _describe_segments(gate: Gate, model: PlannedModel) -> Plan:
     """Describe a gate's segments. `by` is None if the candidate's package sets the columns."""
     if not supports_segments(gate):
         return {}
     by = None if gate.by is None else list(gate.by)
-    return {"by": by, "bySegment": "" if by == [] else describe_segment_limits(gate)}
+    has_segments = model.may_have_segments if by is None else bool(by)
+    return {"by": by, "bySegment": describe_segment_limits(gate) if has_segments else ""}
 
 
 def _gate_origin(gate: Gate, own: set[str]) -> str:

@@ -22,8 +22,6 @@ from sluice.services.durations import format_seconds
 
 RATE: Final = 1.0
 """Predictions per second, unless the user specifies them."""
-CLUSTER_RETENTION: Final = timedelta(days=30)
-"""The default of the chart value `ledger.retentionDays`."""
 _DAY, _HOUR = 86_400, 3_600
 _MIN_RATE, _MIN_COVERAGE = 1e-6, 1e-6
 _RESERVE = 2.0
@@ -54,6 +52,16 @@ class LabelTraffic:
                 f"--label-coverage {self.coverage:g}: must be between {_MIN_COVERAGE:f} and 1",
                 code="OutOfRange",
             )
+
+
+def find_cluster_retention(spec: Spec) -> timedelta:
+    """Return how long a cluster's ledger keeps predictions, unless its period is set."""
+    from sluice_ledger import retention  # noqa: PLC0415 - slow to import
+
+    needed = (
+        retention.compute_needed_days(one.labels.maturity) for one in spec.gates if one.labels
+    )
+    return timedelta(days=max((retention.DEFAULT_DAYS, *needed)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,7 +131,8 @@ class LabelForecast:
             return
         days, kept = int(self._wait // _DAY) + 1, format_seconds(self.retention.total_seconds())
         remedy = (
-            f" by default. Set the chart value ledger.retentionDays to at least {days}."
+            " by default. Declare labels.maturity on the gate, or set the chart value"
+            f" ledger.settings.retentionDays to at least {days}."
             if self.is_cluster
             else f". Raise its retention period to at least {days} days."
         )

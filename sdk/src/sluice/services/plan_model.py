@@ -30,6 +30,8 @@ class PlannedModel:
     purpose: str = ""
     """The objective in words."""
     figures: HoldoutFigures = field(default_factory=HoldoutFigures)
+    may_have_segments: bool = True
+    """False if the package is known to have no `slices` or `protected` columns."""
     problem: str = ""
     """Why the package was not read."""
 
@@ -62,6 +64,7 @@ def _describe(package: "ModelPackage") -> PlannedModel:
     from sluice_package.holdout import read_holdout_performance  # noqa: PLC0415 - slow to import
     from sluice_package.interface import describe_interface  # noqa: PLC0415 - slow to import
     from sluice_package.objective import read_objective  # noqa: PLC0415 - slow to import
+    from sluice_package.segments import read_segments  # noqa: PLC0415 - slow to import
 
     objective, figures = read_objective(package), HoldoutFigures()
     if package.contract.classes:
@@ -77,6 +80,7 @@ def _describe(package: "ModelPackage") -> PlannedModel:
         objective=choose_objective(interface, interface, Compatibility()),
         purpose=objective.describe(),
         figures=figures,
+        may_have_segments=bool(read_segments(package)),
     )
 
 

@@ -210,6 +210,8 @@ def describe_overturned(view: RolloutView) -> str:
     """Return how late labels contradict the last promotion, with both remedies, or ""."""
     if not (finding := view.get("followUp", {}).get("overturned")):
         return ""
+    if view.get("candidate"):
+        return f"{name_models(view, finding)}. Abort the current rollout first, or let it finish"
     keep = f"To keep the model, run `sluice rollout accept {view['name']}`"
     return f"{name_models(view, finding)}. {keep}"
 

@@ -108,6 +108,26 @@ def test_the_sums_depend_on_neither_order_nor_restarts_nor_earlier_labels(world,
     assert len(tally.cohorts) > 1
 
 
+def test_the_rows_of_a_named_user_share_a_bucket_with_their_late_labels(ledger):
+    ledger.append_predictions(
+        answered(
+            f"r{row}",
+            name,
+            "1",
+            deployment=NAME,
+            confidence=0.9,
+            mirrored=name == CANDIDATE,
+            subject=f"user{row // 10}" if row < 30 else None,
+        )
+        for name in (STABLE, CANDIDATE)
+        for row in range(40)
+    )
+    label(ledger, ["0"] * 40, range(40))
+    (window,) = LedgerEvidence(lambda: ledger).windows(NAME, (QUERY,))
+    counts = [(one[0], one[table.USER_LOSSES.start]) for one in window.tally.users.values()]
+    assert counts == [(10, 10)] * 3
+
+
 def test_a_maturity_beyond_the_retention_is_reported(ledger):
     class ShortRetention:
         last_arrival, put_document = ledger.last_arrival, ledger.put_document

@@ -50,3 +50,9 @@ def test_repetitions_of_a_few_users_prove_nothing(gate, noise, unnamed):
 @pytest.mark.parametrize(("noise", "outcome"), [(0.1, "Healthy"), (2, "RolledBack")])
 def test_enough_users_give_a_verdict(noise, outcome):
     assert Rollout(repeat(binary(noise=noise), 8_000, 3), ACCURACY, CLASSIFY).outcome == outcome
+
+
+def test_a_few_users_on_whom_both_models_agree_prove_nothing():
+    pairs = binary()
+    pairs = replace(pairs, predictions=pairs.predictions[[0, 0]])
+    assert Rollout(repeat(pairs, 10, 500), ACCURACY, CLASSIFY).outcome == "Shadowing"

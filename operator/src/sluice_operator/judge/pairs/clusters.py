@@ -13,6 +13,8 @@ import numpy as np
 from sluice_operator.judge.e_values import FloatArray
 from sluice_operator.judge.error_gain import Gain
 
+_BUCKETS = 32
+"""The ledger's `USER_BUCKETS`."""
 _ROUNDING = 1e-9
 
 
@@ -26,13 +28,20 @@ def estimate_design_effect(buckets: FloatArray, total: FloatArray, gain: Gain) -
     """
     buckets = buckets[buckets[:, 0] > 0]
     if len(buckets) <= 1:
-        return max(float(buckets[:, 0].sum() ** 2 / max(total[0], 1.0)), 1.0)
+        return _estimate_rows_per_user(buckets[:, 0], total[0])
     (gained,), (squared,) = gain.sums(total[None])
     sums, squares = gain._replace(constant=gain.constant - gained / total[0]).sums(buckets)
     independent = squared - gained**2 / total[0]
-    if independent <= _ROUNDING * squared:
-        return 1.0
+    if independent <= _ROUNDING * squared:  # the models have not differed yet
+        return _estimate_rows_per_user(buckets[:, 0], total[0])
     shares = buckets[:, 0] / total[0]
     # Subtracting the mean has removed each bucket's own share of its variance.
     between = (np.square(sums) / (1 - shares)).sum()
     return max(float(1 + (between - squares.sum()) / independent), 1.0)
+
+
+def _estimate_rows_per_user(counts: FloatArray, rows: float) -> float:
+    """Return the design effect of identical rows, from how unevenly they fill the buckets."""
+    named = counts.sum()
+    spread = (_BUCKETS * np.square(counts).sum() - named**2) / (_BUCKETS - 1)
+    return max(float((spread + rows - named) / max(rows, 1.0)), 1.0)

@@ -123,6 +123,10 @@ class SquaredError(Measure):
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
         return np.square(compute_errors(rows, labels, rows.query.error_cap))
 
+    @override
+    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+        return f"{super().describe(test, sample)}, with outlying labels clipped"
+
 
 class Ranking(Measure):
     """A positive row loses the share of all rows that outrank it.

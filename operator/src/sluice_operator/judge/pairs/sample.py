@@ -20,13 +20,21 @@ from sluice_operator.judge.pairs.selection import select_cohorts
 class UsableTally:
     """A gate's tally, together with the cohorts that it may use."""
 
-    def __init__(self, test: GateHypotheses, tally: Tally, earlier_loss: float = 0.0) -> None:
+    def __init__(
+        self,
+        test: GateHypotheses,
+        tally: Tally,
+        earlier_loss: float = 0.0,
+        effects: tuple[float, float] | None = None,
+    ) -> None:
+        """A tally that lacks some of its cohorts needs the design effects of the whole one."""
         self.measure = MEASURES[test.kind]
         self._tally = tally
         count = tally.newest // table.find_cohort_length(tally.newest) + 1
         self.sums = table.to_matrix(tally.cohorts, count)
         self.total: FloatArray = self.sums.sum(axis=0)
-        design_effect, values_effect = self._estimate_effects(test) if tally.users else (1.0, 1.0)
+        self.effects = effects or (self._estimate_effects(test) if tally.users else (1.0, 1.0))
+        design_effect, values_effect = self.effects
         self.selection = select_cohorts(
             test, tally, self.sums, design_effect, only_positives=self.measure.only_positives
         )

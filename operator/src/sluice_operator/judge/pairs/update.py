@@ -46,7 +46,8 @@ def update_pairs(
     proof, samples = _prove(overall, usable)
     safe_samples = samples
     if old.safe_after is not None:
-        later = UsableTally(test, table.drop_until(tally, old.safe_after), earlier_loss)
+        rest = table.drop_until(tally, old.safe_after)
+        later = UsableTally(test, rest, earlier_loss, usable.effects)
         (_, log_safe, _), safe_samples = _prove(overall, later)
         proof = proof._replace(log_safe=log_safe)
     e_harm, e_safe = (exp(min(one, log(GREATEST_E))) for one in proof[:2])
