@@ -16,7 +16,6 @@ from shadow_runs import (
     PAUSED,
     PROMOTED,
     ROLLED_BACK,
-    SHARES,
     Population,
 )
 from sklearn.metrics import brier_score_loss, log_loss, mean_squared_error, roc_auc_score
@@ -39,6 +38,7 @@ STOPPED = "stopped"
 CLASS_RECALL = {"metric": "ClassRecall", "margin": 0.5, "tolerance": 0.35}
 LIMITS = (("margin", 1.0, (PROMOTED, 0.05)), ("tolerance", 0.5, (ROLLED_BACK, 0.01)))
 """Each limit as a share of the margin, with the outcome that must be rare there."""
+REGION_SHARES = (0.5, 0.25, 0.15, 0.1)
 CELLS = np.array([[0, 0, 1, 1], [0, 1, 0, 1]], dtype=bool)
 
 
@@ -221,7 +221,7 @@ def add_segments(case: Case, rng: np.random.Generator) -> Case | None:
     """Judge four regions too."""
     if case.gate["metric"] in {"Ranking", "ClassRecall", "PredictedTotal"}:
         return None
-    regions = {"region": rng.choice(list("NESW"), len(case.population.labels), p=SHARES)}
+    regions = {"region": rng.choice(list("NESW"), len(case.population.labels), p=REGION_SHARES)}
     population = replace(case.population, segments=regions)
     return replace(case, population=population, gate={**case.gate, "by": ["region"]})
 
@@ -236,12 +236,12 @@ def add_users(case: Case, _: np.random.Generator) -> Case:
     )
 
 
-def add_classes(case: Case, rng: np.random.Generator) -> Case | None:
+def add_classes(case: Case, _: np.random.Generator) -> Case | None:
     """Use five classes. The ledger then has no scores, so some cases do not apply."""
     metric, many = case.gate["metric"], ModelObjective(goal="classify")
     if metric in {"Accuracy", "ClassRecall"}:
-        return replace(case, population=case.population.split_class("1", rng), objective=many)
+        return replace(case, population=case.population.split_class("1"), objective=many)
     if metric != "Detection" or case.is_accepted:
         return None
-    population, gate = case.population.split_class("0", rng), {**case.gate, "positive": "1"}
+    population, gate = case.population.split_class("0"), {**case.gate, "positive": "1"}
     return replace(case, population=population, gate=gate, objective=many)

@@ -19,8 +19,6 @@ from sluice_operator.simulation.shadow import ShadowRollout
 DAY = 86_400
 LATE = 30 * DAY
 PROMOTED, ROLLED_BACK, PAUSED, OPEN = "promoted", "rolled back", "paused", "open"
-SHARES = (0.5, 0.25, 0.15, 0.1)
-"""Of the four segments or classes in the variants of a population."""
 PATTERNS = ("complete", "random 30%", "only positives", "positives late", "approved", "provisional")
 
 
@@ -51,14 +49,17 @@ class Population:
             is_approved=~flags[0],
         )
 
-    def split_class(self, name: str, rng: np.random.Generator) -> "Population":
-        """Replace a class by four, which both models tell apart without errors."""
-        parts = rng.choice([f"{name}{letter}" for letter in "abcd"], len(self.labels), p=SHARES)
+    def split_class(self, name: str) -> "Population":
+        """Replace a class by four equal copies, which both models tell apart without errors."""
+        parts = np.array([f"{name}{letter}" for letter in "abcd"]).repeat(len(self.labels))
+        predictions, labels = np.tile(self.predictions, 4), np.tile(self.labels, 4)
         return replace(
             self,
-            predictions=np.where(self.predictions == name, parts, self.predictions),
-            labels=np.where(self.labels == name, parts, self.labels),
-            is_positive=self.labels != self.usual,
+            predictions=np.where(predictions == name, parts, predictions),
+            confidences=np.tile(self.confidences, 4),
+            labels=np.where(labels == name, parts, labels),
+            is_approved=np.tile(self.is_approved, 4),
+            is_positive=labels != self.usual,
         )
 
     def draw(self, rng: np.random.Generator, rows: int, days: int, pattern: str) -> SimulatedPairs:
