@@ -28,6 +28,8 @@ from support.stack.users import Users
 
 FIRST, BETTER, WORSE = (f"models:/{MODEL}/{number}" for number in (1, 2, 3))
 pytestmark = pytest.mark.timeout(1500)
+WITHOUT_ALARM = {"Ok", "Unverified"}
+"""The state is `Unverified` until there are enough labels."""
 
 
 def list_objects(kind: str) -> list[Object]:
@@ -85,7 +87,12 @@ def deployment(stack: Stack, trainer: Trainer) -> Iterator[Deployment]:
 
 def test_a_model_is_monitored_from_its_first_requests(stack, deployment) -> None:
     with stack.timed("loop: watched, no alarm"):
-        status = await_status("modelmonitors", 1, state="Ok", uri=FIRST)
+        eventually(
+            lambda: await_status("modelmonitors", 1, uri=FIRST).get("state") in WITHOUT_ALARM,
+            within=300,
+            every=1.0,
+        )
+    status = await_status("modelmonitors", 1, uri=FIRST)
     assert status["inputCount"] == 4
     assert list_objects("incidents") == []
 
