@@ -14,6 +14,11 @@ _SMALL_CLASS: Final = 50
 """A smaller class may keep only one training row after the split, which early stopping rejects."""
 MANY_POSITIVES: Final = 500
 """With fewer rows of a rare class, deep trees memorize them. See docs/internals/thresholds.md."""
+_REGRESSION_TREES: Final = (
+    "class: sklearn.ensemble.HistGradientBoostingRegressor",
+    "# without early stopping, trees fit the noise of a small table",
+    "parameters: {early_stopping: true}",
+)
 
 
 def prefers_trees(goal: Goal, *, has_text: bool) -> bool:
@@ -26,10 +31,9 @@ def prefers_trees(goal: Goal, *, has_text: bool) -> bool:
 def write_estimator(goal: Goal, *, has_text: bool, is_rare: bool = False) -> str:
     """Return the `estimator` section as YAML."""
     has_trees = prefers_trees(goal, has_text=has_text)
-    if not goal.classes:
-        kind = "ensemble.HistGradientBoostingRegressor" if has_trees else "linear_model.Ridge"
-        return f"estimator: {{class: sklearn.{kind}}}"
-    trees = _write_trees(goal, is_rare=is_rare)
+    if not goal.classes and not has_trees:
+        return "estimator: {class: sklearn.linear_model.Ridge}"
+    trees = _write_trees(goal, is_rare=is_rare) if goal.classes else _REGRESSION_TREES
     lines = trees if has_trees else _write_linear_model(has_text=has_text)
     return "\n  ".join(["estimator:", *lines])
 
