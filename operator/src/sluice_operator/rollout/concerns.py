@@ -4,13 +4,19 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from sluice_core.api.gate import OnHarm
-from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_core.api.v1alpha1 import Gate, GateRole, OnInconclusive, Spec
 from sluice_core.types import Verdict
 
+from sluice_operator.judge.hypothesis import ACCURACY
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_awaited_gates, find_blocking, find_enforced_gates
+from sluice_operator.rollout.gates import (
+    can_tally,
+    find_awaited_gates,
+    find_blocking,
+    find_enforced_gates,
+)
 from sluice_operator.rollout.status import GateState, Status
 
 _FINDINGS = {
@@ -55,12 +61,35 @@ def needs_proof(spec: Spec, gate: Gate) -> bool:
 def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
     """Return the gates that the current analysis still waits for.
 
-    A shadow also waits for any gate that suspects harm, because it gets no pairs afterwards.
+    No pairs arrive after a shadow, so it also waits for gates that suspect harm or lack labels.
     """
-    blocking = find_blocking(spec, status, find_awaited_gates(spec, status), status.step + 1)
-    return tuple(
-        dict.fromkeys((*blocking, *(find_concerns(spec, status) if status.mirror else ())))
-    )
+    awaited = find_awaited_gates(spec, status)
+    blocking = find_blocking(spec, status, awaited, status.step + 1)
+    if not status.mirror:
+        return blocking
+    starved = () if blocking else _find_starved_gates(spec, status, awaited)
+    return tuple(dict.fromkeys((*blocking, *find_concerns(spec, status), *starved)))
+
+
+def _find_starved_gates(spec: Spec, status: Status, awaited: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the undecided gates on labels, if only a worst-case proof would end the shadow.
+
+    Accuracy can be Safe on selective labels, which no other metric can use.
+    """
+    if not any(_has_only_worst_case_proof(status.gates[name]) for name in awaited):
+        return ()
+    analysis = spec.strategy.plan[status.step].analysis
+    if analysis is None or analysis.on_inconclusive is OnInconclusive.PROCEED:
+        return ()
+    names = (gate.name for gate in find_enforced_gates(spec) if can_tally(gate))
+    return find_blocking(spec, status, names, status.step + 1)
+
+
+def _has_only_worst_case_proof(state: GateState) -> bool:
+    evidence, pairs = state.evidence, state.evidence.pairs
+    if state.test.kind != ACCURACY or not evidence.paired or evidence.verdict is not Verdict.SAFE:
+        return False
+    return pairs.worse + pairs.same + pairs.better < state.test.min_samples
 
 
 def accept_concerns(status: Status, concerns: Concerns) -> Status:

@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from functools import lru_cache
+from itertools import groupby
+from operator import itemgetter
 
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import (
@@ -221,8 +223,11 @@ def format_unproven(status: Status, names: Iterable[str]) -> str:
     states = [status.gates.get(name) for name in gates]
     reasons = tuple(describe_mismatch(one.test, one.evidence) if one else "" for one in states)
     hints = (reason or _hint_evidence(one) for reason, one in zip(reasons, states, strict=True))
-    pairs = zip(gates, hints, strict=True)
-    text = ", ".join(f"{name} ({reason})" if reason else name for name, reason in pairs)
+    groups = groupby(zip(gates, hints, strict=True), key=itemgetter(1))
+    text = ", ".join(
+        ", ".join(name for name, _ in alike) + (f" ({hint})" if hint else "")
+        for hint, alike in groups
+    )
     if any(map(is_dominated, states)):
         text += f" ({DOMINANT_USER})"
     return Message("UnprovenGates", text, gates=gates, detail=reasons)
