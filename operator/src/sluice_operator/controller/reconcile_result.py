@@ -8,7 +8,7 @@ from typing import Any
 
 from sluice_core.api.rolloutrun import MAX_ROWS
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.phase import Outcome
+from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_message
 from sluice_core.types import Event, GateQuery, Observation
 from sluice_kube.interface import Plain
@@ -28,7 +28,7 @@ from sluice_operator.controller.state import (
 from sluice_operator.controller.status import StatusView, format_time
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.decide import Decision
-from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED
+from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED, UNFOLLOWED
 from sluice_operator.rollout.rules.actions import format_superseded
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import Attempt, GateState, Status
@@ -126,12 +126,31 @@ def pending_writes(result: ReconcileResult) -> PendingWrites:
     ended = after.history[-1] if after.history else None
     news = ended is not None and ended.number == after.attempt and ended not in before.history
     return PendingWrites(
-        decisions=[(after.attempt, decision_to_dict(result))],
+        decisions=[*_list_late_findings(result), (after.attempt, decision_to_dict(result))],
         outcomes={ended.number: _outcome_to_dict(ended, result)} if news and ended else {},
         events=[_name_event_model(event, result) for event in result.decision.events],
         actions=_build_action_results(result),
         checkpoint=bool(after.gates or after.follow_up),
     )
+
+
+def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
+    """Return the entries for the record of a promotion that later attempts have followed."""
+    followed, after = result.before.follow_up, result.after
+    if (
+        not followed
+        or not 0 < after.attempt - followed.attempt < result.spec.revision_history_limit
+    ):
+        return []
+    is_accepted = followed.overturned and after.follow_up is None
+    reasons = {OVERTURNED, RESTORED, UNFOLLOWED, *(("Accepted",) if is_accepted else ())}
+    ended = {"phase": Phase.HEALTHY.value, "step": 0, "weight": 0, "mirror": 0}
+    entries = (
+        {"at": format_time(one.at), "reason": one.reason, "message": format_message(one.message)}
+        for one in result.decision.events
+        if one.reason in reasons
+    )
+    return [(followed.attempt, entry | ended) for entry in entries]
 
 
 def _name_event_model(event: Event, result: ReconcileResult) -> Event:

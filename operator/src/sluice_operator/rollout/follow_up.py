@@ -17,7 +17,7 @@ from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, St
 
 PERIOD = timedelta(days=90)
 """How long labels count after a promotion, in addition to their maturity."""
-OVERTURNED, RESTORED = "VerdictOverturned", "VerdictRestored"
+OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
 _PREFIX = "follow-up/"
 """Distinguishes the windows of followed gates. No gate's name contains a slash."""
 _CHANGES_WITH_TIME = frozenset({LabelProblem.IMMATURE, LabelProblem.PROVISIONAL})
@@ -105,6 +105,15 @@ def update_follow_up(
         return status, ()
     if seen.now > status.follow_up.until:
         return status if status.follow_up.overturned else replace(status, follow_up=None), ()
+    if not (status.is_following or status.follow_up.gates or status.follow_up.overturned):
+        text = (
+            f"Late labels no longer count for the promotion of {status.stable.name}, because its"
+            " gates were removed from the spec, or their saved evidence was lost"
+        )
+        ended = Event(
+            at=seen.now, reason=UNFOLLOWED, message=Message(UNFOLLOWED, text), warning=True
+        )
+        return replace(status, follow_up=None), (ended,)
     name, before = status.stable.name, _add_windows(status.follow_up, seen)
     status = replace(status, follow_up=before)
     concerns, found = find_contradictions(spec, status)

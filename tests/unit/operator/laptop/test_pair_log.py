@@ -1,11 +1,14 @@
 """Gates on a real ledger's pair log, through the controller, its restarts and its record."""
 
 import random
+import re
 from dataclasses import replace
 from datetime import timedelta
 
 import numpy as np
 import pytest
+from sluice.services.history.explain import format_outcome
+from sluice.services.history.source import _attempt_from_home
 from sluice.services.rollout_view import build_view
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
@@ -184,7 +187,11 @@ def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, l
     assert CANDIDATE in laptop.run(2).status.follow_up.overturned
     assert find_quality(laptop) == "VerdictOverturned"
     assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
-    assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
+    laptop.ask(ActionVerb.ACCEPT, "2")
+    laptop.run(2)
+    promotion, failure = (_attempt_from_home(laptop.home, NAME, number) for number in (2, 3))
+    assert not [*promotion.mismatched, *failure.mismatched]
+    assert re.search("was promoted .* contradict it.* A user accepted", format_outcome(promotion))
 
 
 def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):

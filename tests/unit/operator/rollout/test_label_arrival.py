@@ -112,11 +112,30 @@ def test_labels_of_approved_rows_cannot_judge_a_candidate_that_approves_more(gat
     assert f"differ on {unknown:,} unlabelled rows" in rollout.findings
 
 
-def test_selective_labels_suffice_if_no_missing_label_could_change_the_verdict():
+def test_selective_labels_prove_accuracy_if_no_missing_label_could_change_the_verdict():
     pairs = binary()
     rollout = Rollout(delay(pairs, pairs.predictions[0] == "1"), ACCURACY, CLASSIFY, then=CANARY)
-    assert rollout.status.weight == 10
+    assert (rollout.outcome, rollout.evidence.verdict) == ("Shadowing", Verdict.SAFE)
+    assert "class-recall, probabilities, ranking (the labels are sel" in rollout.status.message
+    assert rollout.wait(7 * DAY).outcome == "Inconclusive"
+
+
+def test_a_step_that_proceeds_without_a_verdict_does_not_wait_for_the_labels_of_guardrails():
+    pairs, policy = binary(), shadow_policy(ACCURACY, then=CANARY)
+    policy["strategy"]["steps"][1]["analysis"]["onInconclusive"] = "Proceed"
+    rollout = Rollout(delay(pairs, ALL), ACCURACY, CLASSIFY)
+    rollout.spec = spec(**policy).model_copy(update={"model": rollout.spec.model})
+    assert rollout.submit(delay(pairs, pairs.predictions[0] == "1")).status.weight == 10
     assert "canary-quality" not in rollout.gates
+
+
+@pytest.mark.parametrize(("odds", "outcome"), [(1, "Healthy"), (5, "TradeOff")])
+def test_a_worst_case_proof_ends_no_shadow_before_the_guardrails_have_labels(odds, outcome):
+    pairs = binary(odds=odds)
+    is_late = (pairs.labels == "1") & (np.arange(8_000) % 20 > 0)
+    rollout = Rollout(delay(pairs, is_late, 30 * DAY), ACCURACY, CLASSIFY)
+    assert (rollout.outcome, rollout.evidence.verdict) == ("Shadowing", Verdict.SAFE)
+    assert rollout.wait(20 * DAY).wait(11 * DAY).outcome == outcome
 
 
 def test_selective_amounts_count_only_if_they_are_declared_random():
@@ -266,6 +285,14 @@ def test_the_follow_up_resumes_if_the_bake_restores_its_model():
     assert rollout.submit(binary()).outcome == "Baking"
     rollout.act(ActionVerb.UNDO)
     assert f"the promotion of {promoted}" in rollout.wait(6 * DAY).status.follow_up.overturned
+
+
+def test_a_follow_up_that_loses_its_evidence_ends_with_a_warning():
+    rollout, _ = start_next_attempt()
+    status = rollout.submit(delay(binary(), ALL)).status
+    rollout.memory.status = replace(status, follow_up=replace(status.follow_up, gates={}))
+    assert rollout.wait(1).wait(1).reasons.count("VerdictUnfollowed") == 1
+    assert rollout.status.follow_up is None
 
 
 def test_the_follow_up_ends_after_90_days():

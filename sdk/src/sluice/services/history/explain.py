@@ -98,7 +98,7 @@ def decisions_to_dict(
     return {
         "name": record.name,
         "attempt": record.attempt,
-        "outcome": asdict(find_outcome(record.replay, record.attempt)),
+        "outcome": asdict(find_outcome(record.replay, record.attempt, record.later_events)),
         "notes": list(record.notes),
         "decisions": [explain_decision(record, one) for one in decisions],
     }
@@ -211,7 +211,8 @@ def format_question(gate: Gate, question: GateQuery) -> str:
 
 def format_outcome(record: ReplayedAttempt) -> str:
     """Return one sentence on how the attempt ended, or where it is now."""
-    return escape_controls(find_outcome(record.replay, record.attempt).sentence)
+    outcome = find_outcome(record.replay, record.attempt, record.later_events)
+    return escape_controls(outcome.sentence)
 
 
 def format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> tuple[str, str]:

@@ -52,8 +52,10 @@ class AttemptOutcome:
     sentence: str
 
 
-def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOutcome:
-    """Return the outcome of an attempt, given its replayed decisions."""
+def find_outcome(
+    replay: Sequence[ReplayedDecision], attempt: int, later_events: Sequence[tuple[str, str]] = ()
+) -> AttemptOutcome:
+    """Return the outcome of an attempt, given its replayed decisions and any later findings."""
     last = replay[-1].decision.status
     ended = next((one for one in last.history if one.number == attempt), None)
     judging = [one for one in replay if one.decision.status.judged_revision] or replay
@@ -73,8 +75,8 @@ def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOut
     elif stable:
         gate, reason = _describe_promotion(spec, status, replay)
         sentence = f"{candidate} was promoted and replaced {stable}: {reason}"
-        events = (event for one in replay for event in one.decision.events)
-        if finding := find_overturned((event.reason, event.message) for event in events):
+        events = ((event.reason, event.message) for one in replay for event in one.decision.events)
+        if finding := find_overturned((*events, *later_events)):
             sentence += f". {finding}"
     else:
         sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"

@@ -9,6 +9,7 @@ from typing import Any
 import yaml
 from sluice_core.errors import SpecError
 from sluice_operator.controller.journal import entries_of
+from sluice_operator.controller.status import parse_time
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
@@ -33,6 +34,8 @@ class ReplayedAttempt:
     """Notes on missing parts of the record."""
     mismatches: Mapping[int, str] = field(default_factory=dict)
     """The differences between the displayed decisions and the journal, by decision number."""
+    later_events: Sequence[tuple[str, str]] = ()
+    """The reason and message of each finding that was recorded after the next attempt began."""
 
     def difference(self, number: int) -> str:
         """Describe how a replayed decision differs from the record, or return an empty string."""
@@ -96,7 +99,15 @@ def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:
         sources=dict(_evidence_sources(decisions)),
         notes=_missing_periods(replay),
         mismatches=dict(find_mismatches(replay, decisions)),
+        later_events=_list_later_events(replay, decisions),
     )
+
+
+def _list_later_events(
+    replay: Sequence[ReplayedDecision], decisions: Sequence[Plain]
+) -> list[tuple[str, str]]:
+    later = (one for one in decisions if parse_time(one["at"]) > replay[-1].seen.now)
+    return [(one.get("reason", ""), one.get("message", "")) for one in later]
 
 
 def _read_runs(path: Path) -> list[Plain]:
@@ -150,6 +161,7 @@ def _attempt_from_runs(
         sources=dict(_evidence_sources(decisions)),
         notes=(*_missing_beginning(whole, replay), *_missing_periods(replay)),
         mismatches=dict(find_mismatches(replay, decisions)),
+        later_events=_list_later_events(replay, decisions),
     )
 
 
