@@ -42,6 +42,8 @@ _FEATURES: Final = {
 _SHOWN: Final = 5
 _LISTED_CATEGORIES: Final = 20
 _LEAST_PER_CATEGORY: Final = 5
+_LEAST_CATEGORY_SHARE: Final = 0.001
+"""A rarer category suggests that others are still unseen, however large the table is."""
 _MONTHS: Final = frozenset(
     {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"}
 )
@@ -218,7 +220,8 @@ def _is_settled(column: ColumnProfile) -> bool:
     if starts < _MONTHS or starts < _WEEKDAYS:
         return False  # the remaining months or weekdays may appear later
     counts = [count for _, count in column.values]
-    return 0 < len(counts) <= _LISTED_CATEGORIES and min(counts) >= _LEAST_PER_CATEGORY
+    least = max(_LEAST_PER_CATEGORY, _LEAST_CATEGORY_SHARE * sum(counts))
+    return 0 < len(counts) <= _LISTED_CATEGORIES and min(counts) >= least
 
 
 def _find_limits(column: ColumnProfile) -> Iterator[tuple[str, float]]:

@@ -529,3 +529,24 @@ def test_unseen_months_and_weekdays_are_allowed(tmp_path, seen):
     rows = [{"when": seen[place % 3], "back": row["back"]} for place, row in enumerate(PATIENTS)]
 
     assert draft(tmp_path, rows, "back")[0].columns[0].categories is None
+
+
+@pytest.mark.parametrize(("total", "listed"), [(2_000, ("big", "small")), (8_000, None)])
+def test_more_rows_of_a_very_rare_category_do_not_complete_the_list(tmp_path, total, listed):
+    rows = [
+        {"airline": "small" if row < 6 else "big", "back": "ny"[row % 2]} for row in range(total)
+    ]
+
+    assert draft(tmp_path, rows, "back")[0].columns[0].categories == listed
+
+
+def test_the_regressor_does_not_fit_the_noise_of_a_small_table(tmp_path):
+    dice = random.Random(1)
+    rows = pd.DataFrame({name: [dice.random() for _ in range(3_000)] for name in "abc"})
+    rows["visits"] = [first + dice.expovariate(1) for first in rows["a"]]
+    known, unseen = rows[:1_000], rows[1_000:]
+    project = draft(tmp_path, known.round(4).astype(str).to_dict("records"), "visits")[0]
+
+    model = build_estimator(project.estimator, 7).fit(known[["a", "b", "c"]], known["visits"])
+
+    assert model.score(unseen[["a", "b", "c"]], unseen["visits"]) > 0.03
