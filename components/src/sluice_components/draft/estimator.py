@@ -16,8 +16,8 @@ MANY_POSITIVES: Final = 500
 """With fewer rows of a rare class, deep trees memorize them. See docs/internals/thresholds.md."""
 _REGRESSION_TREES: Final = (
     "class: sklearn.ensemble.HistGradientBoostingRegressor",
-    "# without early stopping, trees fit the noise of a small table",
-    "parameters: {early_stopping: true}",
+    "# without early stopping, trees fit the noise of a small table; tol: 0 suits any unit",
+    "parameters: {early_stopping: true, tol: 0}",
 )
 
 

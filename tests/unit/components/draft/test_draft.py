@@ -540,13 +540,14 @@ def test_more_rows_of_a_very_rare_category_do_not_complete_the_list(tmp_path, to
     assert draft(tmp_path, rows, "back")[0].columns[0].categories == listed
 
 
-def test_the_regressor_does_not_fit_the_noise_of_a_small_table(tmp_path):
+@pytest.mark.parametrize("unit", [1, 1e-5])
+def test_the_regressor_learns_a_small_noisy_table_in_any_unit(tmp_path, unit):
     dice = random.Random(1)
     rows = pd.DataFrame({name: [dice.random() for _ in range(3_000)] for name in "abc"})
-    rows["visits"] = [first + dice.expovariate(1) for first in rows["a"]]
+    rows["visits"] = [unit * (2 * first + dice.expovariate(1)) for first in rows["a"]]
     known, unseen = rows[:1_000], rows[1_000:]
-    project = draft(tmp_path, known.round(4).astype(str).to_dict("records"), "visits")[0]
+    project = draft(tmp_path, known.map("{:.9f}".format).to_dict("records"), "visits")[0]
 
     model = build_estimator(project.estimator, 7).fit(known[["a", "b", "c"]], known["visits"])
 
-    assert model.score(unseen[["a", "b", "c"]], unseen["visits"]) > 0.03
+    assert model.score(unseen[["a", "b", "c"]], unseen["visits"]) > 0.15
