@@ -104,7 +104,7 @@ def record(laptop: Any, polls: int) -> dict[str, Any]:
         if number % POLLS_PER_WRITE == 0 or number == polls:
             text = journal.append_block(pages[-1]["journal"], journal.compress(lines, last_line))
             pages[-1] |= {"journal": text, "journalUntil": at}
-            lines, last_line, encoder.size = [], entry.text, len(text)
+            lines, last_line, encoder.is_full = [], entry.text, journal.is_full(text)
     kept = list(enumerate(pages[:-1], start=1))[-journal.MOST_PAGES :]
     for number, status in kept:
         page = objects.create(ROLLOUT_RUN, journal_page_object(run, number))

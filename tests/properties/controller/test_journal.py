@@ -1,7 +1,10 @@
 """A RolloutRun records all inputs of its decisions, under any injected faults."""
 
 import base64
+import itertools
 import json
+import random
+from dataclasses import replace
 
 import pytest
 from sluice_kube.resources import ROLLOUT_RUN
@@ -147,3 +150,32 @@ def test_a_corrupt_block_is_reported_with_its_number(told):
         journal.JournalError, "DamagedJournalBlock", "churn-2", " 3 ", mask=[r"Error -3.*"]
     ):
         list(entries_of([forged]))
+
+
+def test_a_journal_that_begins_with_a_large_status_has_room_for_further_entries():
+    assert journal.is_full("=" + "a" * 5_000 + ".+" + "b" * 60_000)
+    assert not journal.is_full("=" + "a" * 100_000 + ".+" + "b" * 60_000)
+    assert journal.is_full("=" + "a" * 100_000 + ".+" + "b" * 65_000)
+
+
+def test_entries_that_are_too_long_leave_a_gap_and_the_rest_of_the_record(monkeypatch, caplog):
+    encode, count = journal.JournalEncoder.line, itertools.count()
+
+    def inflate(*arguments):
+        entry = encode(*arguments)
+        if entry.attempt == 2 and next(count) == 5:
+            return replace(entry, text=random.Random(0).randbytes(400_000).hex().encode())
+        return entry
+
+    monkeypatch.setattr(journal.JournalEncoder, "line", inflate)
+    world = OperatorWorld()
+    world.apply("s3://models/one")
+    world.run(30)
+    world.apply("s3://models/two")
+    world.run(400)
+    (run,) = runs_of(world.memory)[2]
+    replay = list(replay_entries(entries_of([run])))
+    assert "too large for the journal" in caplog.text
+    assert run["status"]["outcome"] == "Promoted"
+    assert all(one.equal for one in replay)
+    assert sum(one.resumed for one in replay) == 1

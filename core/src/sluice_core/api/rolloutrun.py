@@ -10,6 +10,7 @@ from sluice_core.api.status import Count, Instant, Line, Percent, Text, Word
 
 MAX_ROWS = 16
 """Maximum table rows per decision, so that 200 decisions fit into one object."""
+MAX_JOURNAL = 393_216
 MAX_CHECKPOINT = 524_288
 """Maximum characters of evidence for all gates. etcd limits an object to 1.5 MB, and the same
 object holds the journal and the decisions.
@@ -242,7 +243,7 @@ class RunStatus(StatusModel):
     """Decisions, oldest first. A long record keeps only the first and the last ones."""
     omitted: Annotated[int, Field(ge=0)] = 0
     """Number of decisions omitted from the middle to limit the object size."""
-    journal: Annotated[str, Field(max_length=393_216)] = ""
+    journal: Annotated[str, Field(max_length=MAX_JOURNAL)] = ""
     """Compressed observations of each reconcile pass, used by `sluice rollout replay`."""
     journal_since: Instant | None = None
     """Time of the journal's first pass."""

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_core.api.rolloutrun import MAX_JOURNAL
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Observation
 from sluice_kube.errors import SluiceError
@@ -58,16 +59,15 @@ class JournalEncoder:
     status: Status | None = None
     """The status decided in the last recorded pass."""
     spec: Spec | None = None
-    size: int = 0
-    """The length of the current journal in characters, as last known to this process."""
+    is_full: bool = False
+    """Whether the current journal is full, as last known to this process."""
 
     def line(
         self, spec: Spec, before: Status, seen: Observation, after: Status, at: str
     ) -> JournalEntry:
         """Encode one pass, omitting the status and spec if the previous entry implies them."""
-        full = self.size > FULL_CHARACTERS
         is_new_attempt = self.status is None or self.status.attempt != after.attempt
-        follows = before is self.status and not is_new_attempt and not full
+        follows = before is self.status and not is_new_attempt and not self.is_full
         known = follows and (spec is self.spec or spec == self.spec)
         plain = entry_to_dict(
             None if follows else before,
@@ -75,9 +75,7 @@ class JournalEncoder:
             seen,
             compute_digest(after)[:DIGEST_DIGITS],
         )
-        self.status, self.spec = after, spec
-        if full:
-            self.size = 0
+        self.status, self.spec, self.is_full = after, spec, False
         text = json.dumps(plain, separators=(",", ":")).encode()
         return JournalEntry(attempt=after.attempt, at=at, text=text, begins=not follows)
 
@@ -97,14 +95,36 @@ def entries_after(lines: Sequence[JournalEntry], last: str) -> list[JournalEntry
     return list(lines[marks.index(last) + 1 :] if last in marks else lines)
 
 
+def is_full(journal: str) -> bool:
+    """Return whether to rotate a journal. One that begins with large tallies still has room."""
+    first = len(journal.partition(_BETWEEN)[0])
+    limit = max(FULL_CHARACTERS, first + min(first, FULL_CHARACTERS))
+    return len(journal) > min(limit, MAX_JOURNAL - FULL_CHARACTERS)
+
+
 def split_at_limit(
     journal: str, lines: Sequence[JournalEntry]
 ) -> tuple[Sequence[JournalEntry], Sequence[JournalEntry]]:
     """Split entries into those for the current journal and those that start the next one."""
     beginnings = [number for number, line in enumerate(lines) if line.begins]
-    if len(journal) <= FULL_CHARACTERS or not beginnings:
+    if not beginnings or not journal:
+        return lines, ()
+    if not is_full(journal) and len(append_block(journal, _pack(lines))) <= MAX_JOURNAL:
         return lines, ()
     return lines[: beginnings[0]], lines[beginnings[0] :]
+
+
+def fits(journal: str, lines: Sequence[JournalEntry], dictionary: bytes) -> bool:
+    """Return whether the API server will accept the journals to which these entries are added."""
+    if len(journal) + 2 * sum(len(line.text) for line in lines) < MAX_JOURNAL // 2:
+        return True
+    last, first = split_at_limit(journal, lines)
+    longer = append_block(journal, _pack(last, dictionary)) if last else journal
+    return max(len(longer), len(_pack(first))) <= MAX_JOURNAL
+
+
+def _pack(lines: Sequence[JournalEntry], dictionary: bytes = b"") -> str:
+    return compress([line.text for line in lines], dictionary)
 
 
 def compress(lines: Sequence[bytes], dictionary: bytes = b"") -> str:

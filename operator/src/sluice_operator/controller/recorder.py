@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 
 from sluice_core.api.status import RegistryStatus
 from sluice_core.controller.log import log_fields
@@ -43,6 +43,8 @@ from sluice_operator.controller.journal import (
     compress,
     entries_after,
     entry_digest,
+    fits,
+    is_full,
     split_at_limit,
 )
 from sluice_operator.controller.journal import append_block as added
@@ -151,6 +153,7 @@ class RunRecorder:
         lines = [line for line in writes.journal if line.attempt == attempt]
         lines = entries_after(lines, shown.get("journalEnd", ""))
         last_line, state.last_line = state.last_line if attempt in state.runs else b"", b""
+        lines = _select_writable(state, shown.get("journal", ""), lines, last_line)
         try:
             shown = self._append_journal(run, shown, lines, last_line) if lines else shown
             written = self._cluster.replace_status(ROLLOUT_RUN, {**run, "status": shown})
@@ -159,7 +162,8 @@ class RunRecorder:
             raise
         state.runs = {attempt: written}
         state.last_line = lines[-1].text if lines else last_line
-        state.encoder.size = len(shown.get("journal", ""))
+        state.encoder.is_full = is_full(shown.get("journal", ""))
+        state.has_journal_gap &= not lines
         self.on_run(run, written)
 
     def _append_journal(
@@ -254,6 +258,23 @@ def _left_out(key: Key, what: str) -> Iterator[None]:
             error,
             extra=log_fields(key),
         )
+
+
+def _select_writable(
+    state: DeploymentState, journal: str, lines: Sequence[JournalEntry], last_line: bytes
+) -> list[JournalEntry]:
+    """Leave a gap in a journal that would be too long, so that the rest of the record is saved."""
+    kept = list(dropwhile(lambda line: state.has_journal_gap and not line.begins, lines))
+    if not fits(journal, kept, last_line):
+        _log.warning(
+            "%s: the gates' evidence is too large for the journal, so a replay will have a gap;"
+            " use fewer segment columns",
+            state.status.deployment,
+        )
+        state.has_journal_gap, kept = True, []
+    if state.has_journal_gap and not kept:
+        state.encoder.reset()
+    return kept
 
 
 def _merged(before: Plain, writes: PendingWrites, attempt: int) -> Plain:

@@ -232,6 +232,8 @@ class DeploymentState:
     encoder: JournalEncoder = field(default_factory=JournalEncoder)
     last_line: bytes = b""
     """The last journal line that this process wrote, used to compress the next block."""
+    has_journal_gap: bool = False
+    """Whether entries were too long to write, so that the next must be self-contained."""
     runs: dict[int, Object] = field(default_factory=dict)
     """The RolloutRuns being written, as last returned by the API server."""
 
