@@ -2276,6 +2276,9 @@ spec:
                     description: How these labels contradict the promotion. Empty while they do not.
                     type: string
                     maxLength: 4096
+                  harmProven:
+                    description: Whether they prove harm, so that the finding stays until a user acts.
+                    type: boolean
               newInputs:
                 description: Unaccepted differences, such as `input/visits`, that limit the candidate
                   to mirroring.
@@ -2391,13 +2394,14 @@ spec:
                     warningCode:
                       description: 'An assumption that the counts contradict, which `message` explains:
                         `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`,
-                        `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `ProvisionalLabels` or `ImmatureLabels`.'
+                        `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `ProvisionalLabels`
+                        or `ImmatureLabels`.'
                       type: string
                       maxLength: 128
                     concern:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
-                        `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `CumulativeLoss`, `Withdrawn`
-                        or `Suspected`.'
+                        `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`,
+                        `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:

@@ -68,6 +68,8 @@ class Tally:
     """Sums by column and segment, or by class, in longer cohorts."""
     users: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
     """Sums by bucket of named users, instead of by cohort."""
+    outliers: tuple[int, int] = (0, 0)
+    """How many predictions of stable, and of the candidate, were far above all usual ones."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
     matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """See `TallyQuery` for both."""

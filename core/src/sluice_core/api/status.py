@@ -207,10 +207,10 @@ class GateStatus(StatusModel):
     warning_code: Word = ""
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
     `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`, `OneOutcome`,
-    `SelectiveLabels`, `UnevenDelays`, `ProvisionalLabels` or `ImmatureLabels`."""
+    `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `ProvisionalLabels` or `ImmatureLabels`."""
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
-    Pause`, `FlagsMoved`, `TotalMoved`, `CumulativeLoss`, `Withdrawn` or `Suspected`."""
+    Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
@@ -243,6 +243,8 @@ class FollowUpStatus(StatusModel):
     """When the gates stop counting."""
     overturned: Text = ""
     """How these labels contradict the promotion. Empty while they do not."""
+    harm_proven: bool = False
+    """Whether they prove harm, so that the finding stays until a user acts."""
 
 
 class AttemptStatus(StatusModel):

@@ -265,9 +265,12 @@ def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
 
 
 def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
-    until, finding = parse_time(plain["until"]), plain.get("overturned", "")
     return FollowUp(
-        baseline=plain["baseline"], attempt=plain.get("attempt", 0), until=until, overturned=finding
+        baseline=plain["baseline"],
+        attempt=plain.get("attempt", 0),
+        until=parse_time(plain["until"]),
+        overturned=plain.get("overturned", ""),
+        harm_proven=plain.get("harmProven", False),
     )
 
 

@@ -354,6 +354,7 @@ def _follow_up(status: Status) -> Plain | None:
             "attempt": one.attempt,
             "until": format_time(one.until),
             "overturned": finding,
+            "harmProven": one.harm_proven or None,
         }
     )
 

@@ -17,6 +17,8 @@ class Concern(StrEnum):
     FLAGS_MOVED = "FlagsMoved"
     """The candidate trades recall against precision."""
     TOTAL_MOVED = "TotalMoved"
+    OUTLIERS = "Outliers"
+    """Some of the candidate's predictions are so large that the gate limits them."""
     CUMULATIVE_LOSS = "CumulativeLoss"
     """The candidate and earlier promotions together lose more than the margin."""
     WITHDRAWN = "Withdrawn"
@@ -33,6 +35,7 @@ class LabelProblem(StrEnum):
     ONE_OUTCOME = "OneOutcome"
     SELECTIVE = "SelectiveLabels"
     UNEVEN_DELAYS = "UnevenDelays"
+    SILENT_FEED = "SilentFeed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +50,8 @@ class PairEvidence:
     safe_after: int | None = None
     """Pairs up to this time prove no safety, because one user sent too many of them."""
     corrections: int = 0
+    holds_provisionally: bool = False
+    """Whether the labels would prove safety if those that may still be corrected were final."""
     proven_samples: int = 0
     """The samples with which the gate last became Safe."""
     loss: float = 0.0

@@ -23,6 +23,7 @@ _FINDINGS = {
     Concern.HARM: "proved that the candidate is worse by its metric",
     Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
     Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
+    Concern.OUTLIERS: "found predictions that are over 100 times as large as the usual ones",
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
     Concern.SUSPECTED: "suspects harm or a trade-off, and needs more labels",
@@ -114,4 +115,8 @@ def _format_figures(state: GateState, concern: Concern) -> str:
             f"{paired.earlier_loss:.3g} before and {paired.loss:.3g} now, margin"
             f" {state.test.margin:g}; {figures}"
         )
+    if paired and concern is Concern.OUTLIERS:
+        stable, candidate = paired.tally.outliers
+        counts = f"{candidate:,} of the candidate and {stable:,} of stable"
+        return f"{counts}; with those limited, {figures}"
     return figures

@@ -1,5 +1,6 @@
 """Labels that arrive after a promotion continue to count for the pairs of its shadow."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -11,7 +12,12 @@ from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
 from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
-from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
+from sluice_operator.rollout.gates import (
+    can_tally,
+    find_enforced_gates,
+    find_harmful_gate,
+    get_gate_state,
+)
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
 
@@ -20,7 +26,9 @@ PERIOD = timedelta(days=90)
 OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
 _PREFIX = "follow-up/"
 """Distinguishes the windows of followed gates. No gate's name contains a slash."""
-_CHANGES_WITH_TIME = frozenset({LabelProblem.IMMATURE, LabelProblem.PROVISIONAL})
+_CHANGES_WITH_TIME = frozenset(
+    {LabelProblem.IMMATURE, LabelProblem.PROVISIONAL, LabelProblem.SILENT_FEED}
+)
 
 
 def start_follow_up(status: Status, now: datetime) -> FollowUp | None:
@@ -81,13 +89,20 @@ def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
     """
     if status.follow_up and not status.is_following:
         gates = status.follow_up.gates
-        found = {name: concern for name, one in gates.items() if (concern := _find_concern(one))}
-        return found, format_concerns({name: one.state for name, one in gates.items()}, found)
-    harmful = None if status.phase is Phase.BAKING else find_harmful_gate(spec, status)
-    concerns = (
-        {harmful.name: Concern.HARM} if harmful else find_concerns(spec, status, Concern.SUSPECTED)
-    )
-    return concerns, format_concerns(status.gates, concerns)
+        states: Mapping[str, GateState] = {name: one.state for name, one in gates.items()}
+        found: Concerns = {key: one for key, gate in gates.items() if (one := _find_concern(gate))}
+    elif status.phase is not Phase.BAKING and (harmful := find_harmful_gate(spec, status)):
+        states, found = status.gates, {harmful.name: Concern.HARM}
+    else:
+        states, found = status.gates, find_concerns(spec, status, Concern.SUSPECTED)
+    found = {name: one for name, one in found.items() if not _is_only_early(one, states[name])}
+    return found, format_concerns(states, found)
+
+
+def _is_only_early(concern: Concern, state: GateState) -> bool:
+    """Return whether Safe is withdrawn only because further corrections may arrive."""
+    paired = state.evidence.paired
+    return concern is Concern.WITHDRAWN and paired is not None and paired.holds_provisionally
 
 
 def _find_concern(gate: FollowedGate) -> Concern | None:
@@ -105,7 +120,7 @@ def update_follow_up(
         return status, ()
     if seen.now > status.follow_up.until:
         return status if status.follow_up.overturned else replace(status, follow_up=None), ()
-    if not (status.is_following or status.follow_up.gates or status.follow_up.overturned):
+    if not (status.follow_up.overturned or _has_gates(spec, status)):
         text = (
             f"Late labels no longer count for the promotion of {status.stable.name}, because its"
             " gates were removed from the spec, or their saved evidence was lost"
@@ -117,7 +132,9 @@ def update_follow_up(
     name, before = status.stable.name, _add_windows(status.follow_up, seen)
     status = replace(status, follow_up=before)
     concerns, found = find_contradictions(spec, status)
-    if bool(concerns) == bool(before.overturned) or not (concerns or _is_current(status, seen)):
+    is_harm = Concern.HARM in concerns.values()
+    is_unchanged = bool(concerns) == bool(before.overturned) and not is_harm
+    if before.harm_proven or is_unchanged or not (concerns or _is_current(status, seen)):
         return status, ()
     message, finding = Message(RESTORED, f"The labels support the promotion of {name} again"), ""
     if concerns:
@@ -127,7 +144,15 @@ def update_follow_up(
         )
         message = Message(OVERTURNED, finding, detail=found)
     event = Event(at=seen.now, reason=message.code, message=message, warning=bool(concerns))
-    return replace(status, follow_up=replace(before, overturned=finding)), (event,)
+    after = replace(before, overturned=finding, harm_proven=is_harm)
+    return replace(status, follow_up=after), (event,)
+
+
+def _has_gates(spec: Spec, status: Status) -> bool:
+    """Return whether any gate can still count. Built-in gates return with the objective."""
+    if status.follow_up and not status.is_following:
+        return bool(status.follow_up.gates)
+    return status.objective is None or any(map(can_tally, spec.gates))
 
 
 def _add_windows(follow_up: FollowUp, seen: Observation) -> FollowUp:

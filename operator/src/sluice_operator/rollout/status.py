@@ -157,6 +157,8 @@ class FollowUp:
     until: datetime
     overturned: str = ""
     """How these labels contradict the promotion."""
+    harm_proven: bool = False
+    """Whether the finding is final, even if its gate is edited."""
     gates: Mapping[str, FollowedGate] = field(default_factory=dict)
     """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
 

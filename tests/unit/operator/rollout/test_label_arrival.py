@@ -299,3 +299,43 @@ def test_the_follow_up_ends_after_90_days():
     rollout = Rollout(binary(), ACCURACY, CLASSIFY)
     assert rollout.wait(89 * DAY).passes[-1].queries
     assert not rollout.wait(2 * DAY).wait(1).passes[-1].queries
+
+
+def test_a_stopped_feed_is_noticed_although_each_cohort_expects_few_labels():
+    pairs = report_positives(binary(flags=0.3))
+    is_kept = (pairs.labels == "0") | (np.arange(8_000) % 20 == 0)
+    pairs = replace(pairs, labels=np.where(is_kept, pairs.labels, "0"))
+    pairs = delay(pairs, ~is_kept | (pairs.times > 700))
+    rollout = Rollout(pairs, ACCURACY | CHARGEBACKS, CLASSIFY).wait(61 * DAY)
+    assert rollout.evidence.samples < 2_000
+    assert (rollout.outcome, rollout.evidence.paired.problem) == ("Shadowing", "SilentFeed")
+
+
+def edit_gates(rollout, **policy):
+    rollout.spec = spec(**policy).model_copy(update={"model": rollout.spec.model})
+    return rollout.wait(600).wait(600)
+
+
+def test_harm_replaces_a_withdrawn_proof_and_outlasts_an_edit_of_its_gate():
+    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY).wait(DAY)
+    assert "no longer Safe" in rollout.status.follow_up.overturned
+    assert "worse by its metric" in rollout.wait(3 * DAY).status.follow_up.overturned
+    edit_gates(rollout, **shadow_policy({"metric": "BrierScore"}))
+    assert "worse by its metric" in rollout.status.follow_up.overturned
+
+
+def test_removing_the_shadow_ends_the_follow_up_with_a_warning():
+    rollout = Rollout(binary(), ACCURACY, CLASSIFY)
+    strategy = {"type": "Canary", "steps": list(CANARY)}
+    edit_gates(rollout, gates=[{"name": "errors", "metric": "ErrorRate"}], strategy=strategy)
+    assert (rollout.reasons.count("VerdictUnfollowed"), rollout.status.follow_up) == (1, None)
+
+
+def test_corrections_that_leave_the_proof_intact_open_no_incident():
+    pairs, is_wrong = binary(), np.arange(8_000) % 25 == 0
+    first = np.where(is_wrong == (pairs.labels == "1"), "0", "1")
+    pairs = replace(delay(pairs, is_wrong, 20 * DAY), provisional=first)
+    rollout = Rollout(pairs, ACCURACY, CLASSIFY).wait(21 * DAY)
+    assert rollout.evidence.paired.problem == "ProvisionalLabels"
+    assert rollout.wait(21 * DAY).evidence.verdict is Verdict.SAFE
+    assert "VerdictOverturned" not in rollout.reasons

@@ -296,3 +296,17 @@ def test_a_candidate_is_judged_by_its_own_objective_only_if_that_is_accepted(
 
     found = compare_models(read, spec(compatibility={"accept": accept}), "detect", "classify")
     assert ([one.name for one in found.differences], found.objective.goal) == (differences, goal)
+
+
+@pytest.mark.parametrize("row", [5, 5_000])
+@pytest.mark.parametrize(("model", "outcome"), [(0, "Healthy"), (1, "TradeOff")])
+def test_one_huge_prediction_pauses_only_if_the_candidate_made_it(row, model, outcome):
+    pairs = amounts()
+    pairs = build_pairs(np.tile(pairs.predictions, 25), np.tile(pairs.labels, 25))
+    pairs.predictions[model, row] = 1e12
+    rollout = Rollout(pairs, {"metric": "MeanSquaredError"}, AMOUNT)
+    assert rollout.outcome == outcome
+    if model:
+        assert "(1 of the candidate and 0 of stable;" in rollout.status.message
+        rollout.act(ActionVerb.ACCEPT)
+        assert rollout.outcome == "Healthy"

@@ -19,6 +19,16 @@ _DECLARE = (
     "if some outcomes arrive later, set labels.maturity on the gate; if one is never reported, also"
     " set labels.default"
 )
+_FIXED_TEXTS = {
+    LabelProblem.UNEVEN_DELAYS: (
+        "how soon a positive is reported depends on whether stable flagged it; set labels.maturity"
+        " on the gate to the longest delay"
+    ),
+    LabelProblem.SILENT_FEED: (
+        "almost no labels arrived for some periods, so labels.default does not apply to their"
+        " predictions; check the label feed, and submit the missing labels"
+    ),
+}
 
 
 def _read(test: GateHypotheses, evidence: Evidence) -> UsableTally:
@@ -71,11 +81,8 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
             labels = format_count(round(usable.total[table.LABELLED]), "label")
             remedy = "check that all outcomes are submitted" if test.maturity else _DECLARE
             text = f"all or nearly all of the {labels} have the same outcome; {remedy}"
-        case LabelProblem.UNEVEN_DELAYS:
-            text = (
-                "how soon a positive is reported depends on whether stable flagged it; set"
-                " labels.maturity on the gate to the longest delay"
-            )
+        case LabelProblem.UNEVEN_DELAYS | LabelProblem.SILENT_FEED:
+            text = _FIXED_TEXTS[paired.problem]
         case LabelProblem.SELECTIVE:
             text = _describe_selection(usable)
     return Message(paired.problem.value, text)

@@ -14,16 +14,8 @@ from sluice_operator.judge.pairs.rows import PairRows, Values
 from sluice_operator.judge.pairs.wealth import bet_on_errors
 
 SMALLEST_PROBABILITY = 0.001
-_OUTLIER_FACTOR = 100.0
-"""Without a cap, a label is an outlier at this multiple of the largest early prediction."""
 _WIDEST = 3.0
 """No error counts as more than this multiple of the cap."""
-_NO_SCALE = 1e4
-
-
-def find_outlier_limit(rows: PairRows) -> float:
-    """Return a limit beyond which one value would erase the digits of all others in a sum."""
-    return _OUTLIER_FACTOR * (float(np.abs(rows.reference.knots).max()) or _NO_SCALE)
 
 
 def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> FloatArray:
@@ -32,7 +24,7 @@ def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> 
     Unlike clipping the errors, this keeps the better model ahead if both are far from the label.
     A prediction that is not a finite number has the largest error.
     """
-    cap = cap or find_outlier_limit(rows)
+    cap = cap or rows.outlier_limit
     near = np.clip(labels, rows.scores.min(axis=0) - cap, rows.scores.max(axis=0) + cap)
     errors: FloatArray = np.fmin(np.abs(rows.page.predictions - near), _WIDEST * cap)
     return errors

@@ -20,6 +20,11 @@ _KNOTS, _CLASSES = 33, 8
 _LEVELS = (0.25, 0.5, 0.75)
 _UNFLAGGED_LEVELS = (0.5, 0.9)
 FLAGGED_LEVEL = 3
+_OUTLIER_FACTOR, _NO_SCALE = 100.0, 1e4
+_EXTREME = 512
+"""The reference leaves out one in this many numbers at each end, as a possible outlier."""
+_DISAGREEMENT = 10.0
+"""A large prediction is an outlier only at this multiple of the other model's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +78,8 @@ def build_reference(query: TallyQuery, predictions: Values, confidences: FloatAr
     """Return the reference of at least one pair."""
     scores = np.sort(compute_scores(query, predictions, confidences))
     count = scores.shape[1]
-    knots = scores[:, np.linspace(0, count - 1, _KNOTS).round().astype(np.intp)]
+    skipped = count // _EXTREME if query.is_numeric else 0
+    knots = scores[:, np.linspace(skipped, count - 1 - skipped, _KNOTS).round().astype(np.intp)]
     reference = Reference(count, tuple(map(tuple, knots.tolist())))
     if query.is_numeric:
         return reference
@@ -127,6 +133,20 @@ class PairRows:
         """Whether each model predicted the positive class."""
         flags: BoolArray = self.page.predictions == self.query.positive
         return flags
+
+    @cached_property
+    def outlier_limit(self) -> float:
+        """A limit beyond which one value would erase the digits of all others in a sum."""
+        return _OUTLIER_FACTOR * (float(np.abs(self.reference.knots).max()) or _NO_SCALE)
+
+    def count_outliers(self, is_counted: BoolArray) -> tuple[int, int]:
+        """Return how often only stable, and only the candidate, predicted an outlying number."""
+        if not self.query.is_numeric:
+            return 0, 0
+        sizes = np.abs(self.page.predictions)
+        is_outlier = (sizes > self.outlier_limit) & (sizes / _DISAGREEMENT > sizes[::-1])
+        stable, candidate = (is_outlier & is_counted).sum(axis=1).tolist()
+        return stable, candidate
 
     def rank(self, model: int) -> FloatArray:
         """Return the share of the reference's scores below each score. Ties count as half."""

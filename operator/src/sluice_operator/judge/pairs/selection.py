@@ -111,11 +111,20 @@ def _find_mature(
     ages = tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
     mature = (ages >= maturity) | (not maturity)
     pairs, received = sums[:, table.PAIRS] * mature, sums[:, table.RECEIVED] * mature
+    has_defaults = sums[:, table.LABELLED] * mature > received
+    if has_defaults.any() and (is_silent := _find_silent(pairs, received) & has_defaults).any():
+        return mature & ~is_silent, LabelProblem.SILENT_FEED
+    return mature, problem if sums[~mature, table.PAIRS].any() else None
+
+
+def _find_silent(pairs: FloatArray, received: FloatArray) -> BoolArray:
+    """Return the cohorts with far too few labels, alone or in a stretch without any."""
     expected = pairs * received.sum() / max(pairs[received > 0].sum(), 1.0)
-    is_silent = expected > _SILENT * (received + 1)
-    has_defaults = sums[:, table.LABELLED] > received
-    is_waiting = sums[~mature, table.PAIRS].any()
-    return mature & ~(is_silent & has_defaults), problem if is_waiting else None
+    stretches, is_empty = (received > 0).cumsum(), received <= 0
+    inside = np.bincount(stretches, pairs * is_empty)[stretches]
+    together = inside * received.sum() / np.maximum(pairs.sum() - inside, 1.0)
+    is_silent: BoolArray = np.maximum(expected, together * is_empty) > _SILENT * (received + 1)
+    return is_silent
 
 
 def _log_selective(sums: FloatArray, design_effect: float) -> float:

@@ -80,6 +80,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         groups=groups,
         users=_add_cohorts(before.users, more.users, 1),
         correction_delay=max(before.correction_delay, more.correction_delay),
+        outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
         is_recount=before.is_recount,
     )
 
@@ -154,6 +155,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         cohorts=_sum_by(cohorts, sums),
         groups=groups | ({CLASSES: classes} if classes else {}),
         users=_sum_users(page.users, sums),
+        outliers=rows.count_outliers(is_new),
         is_recount=False,
     )
 

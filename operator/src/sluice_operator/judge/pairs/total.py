@@ -11,7 +11,6 @@ from sluice_operator.judge.error_gain import Gain
 from sluice_operator.judge.evidence import Effect
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.pair_evidence import Concern
-from sluice_operator.judge.pairs.losses import find_outlier_limit
 from sluice_operator.judge.pairs.measure import Measure, Proof, Sample
 from sluice_operator.judge.pairs.rows import PairRows, Values
 from sluice_operator.judge.pairs.wealth import bet_on_mean
@@ -32,12 +31,12 @@ class PredictedTotal(Measure):
     def compute_values(self, rows: PairRows) -> FloatArray:
         if not rows.query.is_numeric:
             return rows.probabilities
-        limit = find_outlier_limit(rows)
+        limit = rows.outlier_limit
         return rows.scores.clip(-limit, limit)
 
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
-        limit = find_outlier_limit(rows)
+        limit = rows.outlier_limit
         truth = labels.clip(-limit, limit) if rows.query.is_numeric else rows.mark(labels)
         residuals: FloatArray = self.compute_values(rows) - truth
         return residuals

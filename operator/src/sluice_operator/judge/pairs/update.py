@@ -56,6 +56,7 @@ def update_pairs(
         problem=usable.selection.problem,
         selective_since=_track_selection(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
+        holds_provisionally=_holds_provisionally(overall, paired, usable),
         loss=round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS),
         design_effect=round(usable.sample.design_effect, _LOSS_DIGITS),
     )
@@ -87,6 +88,14 @@ def _track_selection(test: GateHypotheses, paired: PairEvidence, usable: UsableT
     if is_provisional or are_selective(test, usable.sums, usable.sample.design_effect):
         return now if since is None else since
     return since if since is not None and now - since > _UPLOAD_SECONDS else None
+
+
+def _holds_provisionally(test: GateHypotheses, paired: PairEvidence, usable: UsableTally) -> bool:
+    if usable.selection.problem is not LabelProblem.PROVISIONAL:
+        return False
+    final = replace(test, maturity=1.0)  # a declared maturity replaces the inferred one
+    proof, _ = _prove(test, UsableTally(final, paired.tally, paired.earlier_loss, usable.effects))
+    return proof.log_safe >= -log(test.alpha_safe)
 
 
 def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
@@ -165,4 +174,7 @@ def _set_concern(
     if may_withdraw and is_withdrawn and found in {None, Concern.SUSPECTED}:
         found = Concern.WITHDRAWN
     concern = found if after.verdict is Verdict.INCONCLUSIVE else None
+    of_stable, of_candidate = paired.tally.outliers
+    if of_candidate > 2 * of_stable and after.verdict is not Verdict.HARM:
+        concern = concern or Concern.OUTLIERS
     return replace(after, paired=replace(paired, concern=concern))
