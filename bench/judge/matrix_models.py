@@ -21,7 +21,6 @@ from sluice_package.objective import read_objective
 SCRATCH = FOLDER / "matrix"
 ROOT = FOLDER.parents[1]
 FLIGHT_INPUTS = ["month", "day", "sched_dep_time", "carrier", "origin", "distance"]
-HEALTH_INPUTS = ("coins", "idp", "income", "xage", "female", "physlm", "disea", "hlthf", "hlthp")
 STOP_INPUTS = ("MDC", "lat", "long", "policePrecinct", "neighborhood")
 MAX_LIVE_ROWS = 150_000
 
@@ -88,12 +87,7 @@ FURTHER_PROBLEMS = (
         6_000,
         150_000,
     ),
-    Problem(
-        "doctor visits",
-        lambda: read_public("sampleSelection", "RandHIE", "mdvis", keep=HEALTH_INPUTS),
-        4_000,
-        60_000,
-    ),
+    Problem("pharmacy visits", lambda: read_public("Ecdat", "VietNamI", "pharvis"), 6_000, 60_000),
     Problem(
         "police stops",
         lambda: read_public("carData", "MplsStops", "problem", keep=STOP_INPUTS),
