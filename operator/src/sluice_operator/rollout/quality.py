@@ -8,6 +8,7 @@ from sluice_core.types import ModelComparison, Verdict
 
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.findings import describe_label_problem
+from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     find_harmed_segment,
@@ -92,8 +93,10 @@ def _explain_no_verdict(states: dict[str, GateState], unknown: str) -> Message:
     if problem := next(filter(None, problems), ""):
         return Message("UnusableLabels", f"{_NOT_JUDGED}: {problem}")
     if samples := max((state.evidence.samples for state in states.values()), default=0):
-        text = f"{_NOT_JUDGED}: no verdict after {format_count(samples, 'labelled prediction')}"
         fullest = max(states.values(), key=lambda state: state.evidence.samples)
+        counts_positives = fullest.evidence.paired and MEASURES[fullest.test.kind].only_positives
+        noun = "positive" if counts_positives else "labelled prediction"
+        text = f"{_NOT_JUDGED}: no verdict after {format_count(samples, noun)}"
         text += f"; {DOMINANT_USER}" if is_dominated(fullest) else ""
         return Message("QualityInconclusive", _add_gaps(text, [fullest], unknown))
     if errors := [state.error for state in states.values() if state.error]:

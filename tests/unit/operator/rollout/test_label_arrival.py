@@ -339,3 +339,11 @@ def test_corrections_that_leave_the_proof_intact_open_no_incident():
     assert rollout.evidence.paired.problem == "ProvisionalLabels"
     assert rollout.wait(21 * DAY).evidence.verdict is Verdict.SAFE
     assert "VerdictOverturned" not in rollout.reasons
+
+
+def test_a_detector_without_a_verdict_reports_its_positives_and_the_days_left():
+    pairs = binary(rare=True)
+    rollout = Rollout(delay(pairs, np.arange(24_000) % 20 > 0))
+    positives = (pairs.labels[::20] == "1").sum()
+    assert f"after {positives} positives" in assess_quality(rollout.passes[-1].spec, rollout.status)
+    assert rollout.status.message.endswith("; 7 days left")

@@ -20,7 +20,9 @@ class RuleResult:
 
 
 def format_time_left(span: timedelta) -> str:
-    """Format a remaining time in whole seconds, such as `4m30s`."""
+    """Format a remaining time in whole seconds or days, such as `4m30s` or `30 days`."""
+    if span > timedelta(days=2):
+        return f"{round(span / timedelta(days=1))} days"
     return format_duration(timedelta(seconds=round(span.total_seconds())))
 
 
