@@ -367,7 +367,9 @@ def test_the_past_and_the_approvals_of_a_stable_model_survive_a_restore(stage, l
     assert len(log.read("past", AuditKind.VERDICT)) == ATTEMPTS
     gaps = json.loads(run("audit", "exceptions", "--ledger", log.url, "-o", "json"))["gaps"]
     reasons = sorted(one["reason"] for one in gaps if one["deployment"] in {"", "past"})
-    assert reasons == ["LedgerRestored", "Recreated"]
+    # The operator also reports the deletion if it reads the restored log before the objects return.
+    assert reasons[-2:] == ["LedgerRestored", "Recreated"]
+    assert reasons[:-2] in ([], ["DeletionMissed"])
     with log.open() as ledger:
         MonitorController(stage.cluster, ledger, ControllerSettings()).run_once()
     assert stage.get(MODEL_MONITOR, "past")
