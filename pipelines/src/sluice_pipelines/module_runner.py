@@ -297,7 +297,8 @@ def _serve_in_fork(
     """Run the server in a forked child, as `python -m` of this module would."""
     other_end.close()
     os.environ.update(variables)
-    sys.path[0] = str(Path.cwd())
+    replaced = 0 if sys.flags.safe_path else 1  # with `python -P`, no entry belongs to the script
+    sys.path[:replaced] = [str(Path.cwd())]
     with Path(os.devnull).open("w", encoding="utf-8") as quiet:
         for stream in (sys.stdout, sys.stderr):
             os.dup2(quiet.fileno(), stream.fileno())
