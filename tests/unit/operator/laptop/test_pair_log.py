@@ -190,6 +190,7 @@ def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, l
     laptop.ask(ActionVerb.ACCEPT, "2")
     laptop.run(2)
     promotion, failure = (_attempt_from_home(laptop.home, NAME, number) for number in (2, 3))
+    assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
     assert not [*promotion.mismatched, *failure.mismatched]
     assert re.search("was promoted .* contradict it.* A user accepted", format_outcome(promotion))
 
