@@ -4,13 +4,15 @@ export PYTHONSAFEPATH := 1
 unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
-SOURCES := package/src ledger/src kube/src features/src topics/src ui/src core/src operator/src components/src pipelines/src monitor/src streams/src client/src sdk/src console/src cli/src
+OWN_LOCKS := packages/serving packages/serving-v1
+UNITS := $(patsubst %/src,%,$(wildcard */src packages/*/src))
+SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh
 SUBMAKE := env MAKEFLAGS= $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
-ENVIRONMENTS := .venv serving/.venv serving-v1/.venv
+ENVIRONMENTS := .venv $(OWN_LOCKS:%=%/.venv)
 # `make e2e PARTS=` skips the check of the node and its images, for a caller that has just run `make parts`
 PARTS ?= parts
 # `make test-integration BESIDE=` leaves this target to a caller that runs it at another time
@@ -40,18 +42,18 @@ environments: $(ENVIRONMENTS:%=%/.synced)
 $(UV): tools/bootstrap.sh
 	sh tools/bootstrap.sh
 
-.venv/.synced: $(UV) uv.lock pyproject.toml $(wildcard */pyproject.toml)
+.venv/.synced: $(UV) uv.lock pyproject.toml $(UNITS:%=%/pyproject.toml)
 	$(UV) sync --frozen --all-packages --all-extras --quiet
 	@# uv does not compile our sources, so under PYTHONDONTWRITEBYTECODE every process would recompile them
-	.venv/bin/python -m compileall -q $(SOURCES) serving/src
+	.venv/bin/python -m compileall -q $(SOURCES) packages/serving/src
 	@touch $@
 
-serving/.venv/.synced: $(UV) serving/uv.lock serving/pyproject.toml
-	cd serving && ../$(UV) sync --frozen --all-extras --no-compile-bytecode --quiet
+packages/serving/.venv/.synced: $(UV) packages/serving/uv.lock packages/serving/pyproject.toml
+	cd packages/serving && ../../$(UV) sync --frozen --all-extras --no-compile-bytecode --quiet
 	@touch $@
 
-serving-v1/.venv/.synced: $(UV) serving-v1/uv.lock serving-v1/pyproject.toml
-	cd serving-v1 && ../$(UV) sync --frozen --quiet
+packages/serving-v1/.venv/.synced: $(UV) packages/serving-v1/uv.lock packages/serving-v1/pyproject.toml
+	cd packages/serving-v1 && ../../$(UV) sync --frozen --quiet
 	@touch $@
 
 fmt: environments ## Format the code
@@ -69,13 +71,13 @@ lint: environments ## Check style, imports and types
 	$(SUBMAKE) type
 
 type: environments ## Check the types of the workspace, in one run of mypy
-	$(RUN) mypy $(SOURCES) tools bench/*.py
+	$(RUN) mypy --exclude '^tools/bench/.*/' $(SOURCES) tools
 
 type-others: environments ## Check the types of the serving runtimes and the benchmarks
-	cd serving && ../$(UV) run --frozen --no-sync mypy src
-	cd serving-v1 && ../$(UV) run --frozen --no-sync mypy src
+	cd packages/serving && ../../$(UV) run --frozen --no-sync mypy src
+	cd packages/serving-v1 && ../../$(UV) run --frozen --no-sync mypy src
 	@# modules of one bench import each other by name, so each folder is checked separately
-	@for bench in bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
+	@for bench in tools/bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
 
 test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, lint and types
 	@$(TIMED) 'make test' $(SUBMAKE) --jobs 2 test-fast test-beside
@@ -88,8 +90,8 @@ test-fast: environments
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
 
 test-serving: environments ## Test the serving runtimes, which have their own environments; TIER=fast selects a tier
-	serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
-	serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
+	packages/serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
+	packages/serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
 
 test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow, Envoy and the slow tests; needs Debian and Go
 	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers $(BESIDE)
@@ -130,11 +132,11 @@ generate: environments ## Regenerate all generated files
 verify: environments ## Fail when a generated file is not up to date
 	$(RUN) python tools/generate.py --check
 
-demo: .venv/.synced serving/.venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
+demo: .venv/.synced packages/serving/.venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
 	$(RUN) sluice demo $(DEMO)
 
 bench: init ## Run every benchmark; prints tables and writes JSON to build/bench
-	$(RUN) python bench/run.py
+	$(RUN) python tools/bench/run.py
 
 wheel: $(UV) ## Build a single wheel for pip in build/wheel
 	$(UV) build --quiet --wheel distribution --out-dir build/wheel
@@ -145,7 +147,7 @@ docs: $(UV) ## Build the documentation site in build/site; fails on a broken lin
 oracles: $(UV) ## Check the judge against confseq, savvi, scipy and statsmodels; needs a C++ compiler and libboost-dev
 	@# the first call installs the build dependencies of confseq
 	cd tests/oracles && ../../$(UV) sync --frozen --quiet --no-install-package confseq && ../../$(UV) sync --frozen --quiet
-	cd tests/oracles && PYTHONPATH=../../operator/src:../../core/src:../../kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
+	cd tests/oracles && PYTHONPATH=../../operator/src:../../packages/core/src:../../packages/kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
 
 e2e: ## Tier 3: wheel, demo, images and the whole stack on the node; needs Debian, Go and root
 	@$(TIMED) 'make e2e' $(SUBMAKE) --jobs 2 e2e-stack e2e-beside

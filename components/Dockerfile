@@ -10,26 +10,26 @@ RUN pip install --quiet --no-cache-dir --root-user-action ignore --target /uv --
 FROM uv AS build
 WORKDIR /src
 COPY pyproject.toml uv.lock ./
-COPY package/ package/
-COPY ledger/ ledger/
-COPY kube/ kube/
-COPY features/ features/
-COPY topics/ topics/
-COPY ui/ ui/
-COPY core/ core/
+COPY packages/package/ packages/package/
+COPY packages/ledger/ packages/ledger/
+COPY packages/kube/ packages/kube/
+COPY packages/features/ packages/features/
+COPY packages/topics/ packages/topics/
+COPY packages/ui/ packages/ui/
+COPY packages/core/ packages/core/
 COPY operator/ operator/
 COPY components/ components/
 COPY pipelines/ pipelines/
-COPY monitor/ monitor/
-COPY streams/ streams/
+COPY packages/monitor/ packages/monitor/
+COPY packages/streams/ packages/streams/
 COPY client/ client/
-COPY sdk/ sdk/
-COPY console/ console/
-COPY cli/ cli/
-COPY serving/ serving/
+COPY packages/sdk/ packages/sdk/
+COPY packages/console/ packages/console/
+COPY packages/cli/ packages/cli/
+COPY packages/serving/ packages/serving/
 RUN --mount=type=cache,target=/var/cache/uv \
     /uv/sync --only-install-workspace --package sluice-components --package sluice-monitor --package sluice-cli --all-extras && \
-    UV_PROJECT_ENVIRONMENT=/opt/sluice/serving /uv/sync --only-install-local --project serving
+    UV_PROJECT_ENVIRONMENT=/opt/sluice/serving /uv/sync --only-install-local --project packages/serving
 COPY components/shared-libraries.pth /opt/sluice/serving/lib/python3.11/site-packages/
 
 # Libraries are installed in place, in layers that images share: see docs/operations/images.md.
@@ -38,7 +38,7 @@ RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nolog
     python -c "import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path('stdlib'), quiet=2)"
 # Buildah 1.28 can mount a cached stage only if something is also copied from it.
 COPY --from=uv /uv/uv.txt /usr/share/sluice/
-COPY serving/pyproject.toml serving/uv.lock /usr/share/sluice/serving/
+COPY packages/serving/pyproject.toml packages/serving/uv.lock /usr/share/sluice/serving/
 # LightGBM needs the system's OpenMP library, which slim base images lack, so it gets scikit-learn's copy.
 RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
     /uv/sync --project /usr/share/sluice/serving --all-extras \

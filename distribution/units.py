@@ -52,7 +52,8 @@ class UnitFiles(BuildHookInterface):
 def list_units() -> list[Path]:
     """Return the folders of the workspace's members and of the serving runtime."""
     members = read_settings(CHECKOUT)["tool"]["uv"]["workspace"]["members"]
-    return [CHECKOUT / name for name in (*members, "serving")]
+    found = (path for pattern in members for path in CHECKOUT.glob(f"{pattern}/pyproject.toml"))
+    return sorted(path.parent for path in found if path.parent.name != "serving-v1")
 
 
 def list_requirements() -> list[str]:

@@ -10,9 +10,9 @@ RUN pip install --quiet --no-cache-dir --root-user-action ignore --target /uv --
 FROM uv AS build
 WORKDIR /src
 COPY pyproject.toml uv.lock ./
-COPY ledger/ ledger/
-COPY kube/ kube/
-COPY core/ core/
+COPY packages/ledger/ packages/ledger/
+COPY packages/kube/ packages/kube/
+COPY packages/core/ packages/core/
 COPY operator/ operator/
 RUN --mount=type=cache,target=/var/cache/uv \
     /uv/sync --only-install-workspace --package sluice-operator --extra cluster

@@ -115,7 +115,7 @@ def test_a_team_has_its_own_route_on_the_shared_gateway() -> None:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """Each service echoes the request it received. bench/front/controller.py uses real services."""
+    """Each service echoes its request. tools/bench/front/controller.py uses real services."""
     folder, names = (
         tmp_path_factory.mktemp("front"),
         ("mlflow", "pipelines", "ledger", "predictions"),

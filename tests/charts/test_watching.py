@@ -233,7 +233,7 @@ def sampled(registry: CollectorRegistry) -> set[str]:
 
 def serving_series() -> set[str]:
     """Read the runtime's series from its source, because it has a separate environment."""
-    modules = (ROOT / "serving" / "src" / "sluice_serving").glob("*.py")
+    modules = (ROOT / "packages" / "serving" / "src" / "sluice_serving").glob("*.py")
     ends = {"Counter": ("_total",), "Histogram": ("_bucket", "_sum", "_count"), "Gauge": ("",)}
     return {
         call.args[0].value + end

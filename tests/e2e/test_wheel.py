@@ -152,7 +152,9 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
 @pytest.mark.parametrize("folder", [ROOT, ROOT / "distribution"], ids=["root", "subdirectory"])
 def test_an_editable_installation_refers_to_the_checkout(folder, tmp_path) -> None:
     run(UV, "pip", "install", "--no-deps", "--target", tmp_path, "--editable", folder, cwd=ROOT)
-    assert str(ROOT / "sdk" / "src") in (tmp_path / "sluice.pth").read_text().splitlines()
+    assert (
+        str(ROOT / "packages" / "sdk" / "src") in (tmp_path / "sluice.pth").read_text().splitlines()
+    )
 
 
 @pytest.mark.smoke

@@ -16,7 +16,7 @@ from sluice_pipelines.runner import run_local
 from support.messages import assert_message
 
 pytestmark = [pytest.mark.smoke, pytest.mark.timeout(900)]
-SERVING = Path(__file__).parents[2] / "serving" / "src"
+SERVING = Path(__file__).parents[2] / "packages" / "serving" / "src"
 
 
 def test_a_regression_is_drafted_trained_packaged_and_served_with_an_interval(

@@ -1,4 +1,4 @@
-"""These tests run in the serving environment: `serving/.venv/bin/pytest tests/serving`.
+"""These tests run in the serving environment: `packages/serving/.venv/bin/pytest tests/serving`.
 
 The root environment has no MLServer and collects nothing here; pytest ends with an error if the
 serving environment collects nothing either.

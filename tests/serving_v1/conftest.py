@@ -1,4 +1,4 @@
-"""These tests run in the environment of serving-v1: `serving-v1/.venv/bin/pytest tests/serving_v1`.
+"""Run these tests with `packages/serving-v1/.venv/bin/pytest tests/serving_v1`.
 
 The other environments have no seldon-core and collect nothing here; pytest ends with an error if
 the right one collects nothing either.

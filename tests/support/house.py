@@ -9,27 +9,13 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-OWN_LOCKS = ("serving", "serving-v1")
-"""Packages with their own lock file, outside the workspace."""
-UNITS = (
-    "package",
-    "ledger",
-    "kube",
-    "features",
-    "topics",
-    "ui",
-    "core",
-    "operator",
-    "components",
-    "pipelines",
-    "monitor",
-    "streams",
-    *OWN_LOCKS,
-    "client",
-    "sdk",
-    "console",
-    "cli",
+OWN_LOCKS = ("packages/serving", "packages/serving-v1")
+"""Units with their own lock file, outside the workspace."""
+UNITS = tuple(
+    path.parent.relative_to(ROOT).as_posix()
+    for path in sorted((*ROOT.glob("*/src"), *ROOT.glob("packages/*/src")))
 )
+"""The folder of each Python package."""
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _CODE = re.compile(r"`([^`\n]+)`")
 

@@ -9,7 +9,7 @@ from sluice_core.api.crd import Resource, build_definition
 
 from tools.page.mark import marked_yaml
 
-API = "core/src/sluice_core/api/"
+API = "packages/core/src/sluice_core/api/"
 KEEP = {"helm.sh/resource-policy": "keep"}
 """Keep a CRD on `helm uninstall`, because deleting it would delete all of its objects."""
 

@@ -13,4 +13,4 @@ def page() -> str:
     command = get_command(app)
     context = Context(command, info_name="sluice")
     text = get_docs_for_click(obj=command, ctx=context, name="sluice", title="The command line")
-    return marked_page(text, source="cli/src/sluice_cli/")
+    return marked_page(text, source="packages/cli/src/sluice_cli/")

@@ -29,8 +29,8 @@ from sluice_core.api.v1alpha1 import ClusterGateTemplate, GateTemplate, ModelDep
 from tools.page.code import sentences_of
 from tools.page.mark import marked_json, marked_page
 
-SOURCE = "core/src/sluice_core/api/{v1alpha1,gate,metric,monitor,retraining}.py"
-RECORDS_SOURCE = "core/src/sluice_core/api/"
+SOURCE = "packages/core/src/sluice_core/api/{v1alpha1,gate,metric,monitor,retraining}.py"
+RECORDS_SOURCE = "packages/core/src/sluice_core/api/"
 Node = dict[str, Any]
 
 HEAD = """\

@@ -26,7 +26,8 @@ A failed `sluice train` therefore shows the code of that class, such as `Source`
 
 def page() -> str:
     """Return the page, with the codes in alphabetical order."""
-    texts = (path.read_text(encoding="utf-8") for path in ROOT.glob("*/src/**/*.py"))
+    paths = (*ROOT.glob("*/src/**/*.py"), *ROOT.glob("packages/*/src/**/*.py"))
+    texts = (path.read_text(encoding="utf-8") for path in paths)
     codes = sorted({code for text in texts for code in CODE.findall(text)})
     rows = "\n".join(f"- `{code}`" for code in codes)
     return marked_page(PAGE.format(rows=rows), source="*/src/")

@@ -5,7 +5,7 @@ from sluice_core.api.crd import Resource, build_definition
 
 from tools.page.mark import marked_yaml
 
-API = "core/src/sluice_core/api/"
+API = "packages/core/src/sluice_core/api/"
 
 
 def policy() -> str:

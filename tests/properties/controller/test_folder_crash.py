@@ -1,6 +1,6 @@
 """Killing a folder-based controller at any write does not change the outcome of the rollout.
 
-`bench/controller/folder_crash.py` tests every write, thousands of times.
+`tools/bench/controller/folder_crash.py` tests every write, thousands of times.
 """
 
 import pytest

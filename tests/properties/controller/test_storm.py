@@ -1,4 +1,4 @@
-"""Every scenario under three fault profiles. bench/controller's crash matrix has thousands more."""
+"""Every scenario under three fault profiles. tools/bench/controller has thousands more."""
 
 from itertools import cycle, product, repeat
 

@@ -23,8 +23,8 @@ class Instruction:
 
 def paths() -> tuple[Path, ...]:
     """Every Dockerfile of our own images."""
-    found = (*ROOT.glob("*/Dockerfile"), *ROOT.glob("images/*/Dockerfile"))
-    return tuple(sorted(found))
+    folders = ("*", "packages/*", "tools/images/*")
+    return tuple(sorted(path for folder in folders for path in ROOT.glob(f"{folder}/Dockerfile")))
 
 
 def name_of(path: Path) -> str:

@@ -52,7 +52,7 @@ def step_python() -> tuple[str, ...]:
 @cache
 def serving_python() -> tuple[str, ...]:
     """Return the command of a serving interpreter that has imported MLServer."""
-    python = ROOT / "serving" / ".venv" / "bin" / "python"
+    python = ROOT / "packages" / "serving" / ".venv" / "bin" / "python"
     return _start_fork_server(python, _SERVING_LIBRARIES, {})
 
 

@@ -162,7 +162,7 @@ def standin_world(folder: Path) -> Iterator[EngineWorld]:
 def mlserver_world(folder: Path) -> Iterator[EngineWorld]:
     """Real Envoy, real MLServer, real packages, real ledger."""
     ledger = folder / "ledger.db"
-    runtime = MlServerRuntime(python=ROOT / "serving" / ".venv" / "bin" / "python")
+    runtime = MlServerRuntime(python=ROOT / "packages" / "serving" / ".venv" / "bin" / "python")
     with local_engine(folder, runtime, ledger=sqlite_url(ledger)) as (engine, url):
         yield EngineWorld(
             engine=engine,

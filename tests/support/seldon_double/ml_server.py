@@ -13,7 +13,7 @@ from sluice_operator.local.free_ports import LOOPBACK, PortPool
 
 from support.seldon_double.backend import Answer, LoadError, Request
 
-PYTHON = Path(__file__).parents[3] / "serving" / ".venv" / "bin" / "python"
+PYTHON = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "python"
 SETTINGS = "model-settings.json"
 START_SECONDS = 60.0
 OK = 200

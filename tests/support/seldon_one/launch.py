@@ -10,7 +10,7 @@ from typing import Any
 METRICS_PATH = "/prometheus"
 DEPLOYMENT = "churn"
 SUPPORT = Path(__file__).parents[1]
-PYTHON = SUPPORT.parents[1] / "serving" / ".venv" / "bin" / "python"
+PYTHON = SUPPORT.parents[1] / "packages" / "serving" / ".venv" / "bin" / "python"
 """The interpreter of the environment that has gRPC."""
 
 

@@ -18,7 +18,7 @@ import httpx
 from support.eventually import eventually
 from support.forking.interpreters import serving_python
 
-MLSERVER = Path(__file__).parents[3] / "serving" / ".venv" / "bin" / "mlserver"
+MLSERVER = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "mlserver"
 DOCKERFILE = MLSERVER.parents[2] / "Dockerfile"
 START_SECONDS = 60.0
 

@@ -19,8 +19,8 @@ from support.eventually import eventually
 from support.serving.process import free_ports
 
 ROOT = Path(__file__).parents[3]
-SERVE = ROOT / "serving-v1" / ".venv" / "bin" / "sluice-serve-v1"
-WORKER_PYTHON = ROOT / "serving" / ".venv" / "bin" / "python"
+SERVE = ROOT / "packages" / "serving-v1" / ".venv" / "bin" / "sluice-serve-v1"
+WORKER_PYTHON = ROOT / "packages" / "serving" / ".venv" / "bin" / "python"
 TRAINING_PYTHON = ROOT / ".venv" / "bin" / "python"
 START_SECONDS = 240.0
 

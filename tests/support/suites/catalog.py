@@ -14,7 +14,7 @@ from stat import S_IXUSR
 
 DEFINITIONS = "tests/suites.toml"
 LOCK = "tests/suites.lock"
-LIBRARIES = ("uv.lock", "serving/uv.lock")
+LIBRARIES = ("uv.lock", "packages/serving/uv.lock")
 
 
 @dataclass(frozen=True, kw_only=True)

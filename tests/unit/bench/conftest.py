@@ -3,5 +3,5 @@
 import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[3] / "bench" / "controller"))
-sys.path.append(str(Path(__file__).parents[3] / "bench" / "judge"))
+sys.path.insert(0, str(Path(__file__).parents[3] / "tools" / "bench" / "controller"))
+sys.path.append(str(Path(__file__).parents[3] / "tools" / "bench" / "judge"))

@@ -1,4 +1,4 @@
-"""The client and `import sluice` stay light. `bench/client/footprint.py` measures the effect."""
+"""The client and `import sluice` stay light. `tools/bench/client/footprint.py` measures it."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""The parts of Structured Streaming that need no cluster. bench/streams/features.py runs it all."""
+"""The parts of Structured Streaming that need no cluster. See tools/bench/streams/features.py."""
 
 import pyarrow as pa
 from sluice_components.materialize.spark_feed import _decode, build_options

@@ -1,4 +1,4 @@
-"""`bench/run.py` finds the benchmarks and reports those that failed."""
+"""`tools/bench/run.py` finds the benchmarks and reports those that failed."""
 
 import os
 import re
@@ -16,7 +16,7 @@ FAILS = 'import neighbour\nif __name__ == "__main__":\n    raise SystemExit(neig
 
 @pytest.fixture
 def bench(tmp_path: Path) -> Path:
-    shutil.copy(ROOT / "bench" / "run.py", tmp_path / "run.py")
+    shutil.copy(ROOT / "tools" / "bench" / "run.py", tmp_path / "run.py")
     (tmp_path / "unit").mkdir()
     (tmp_path / "unit" / "neighbour.py").write_text("STATUS = 3\n")
     (tmp_path / "unit" / "holds.py").write_text(HOLDS)
@@ -55,7 +55,7 @@ def test_an_unknown_script_is_rejected_with_the_available_ones(bench: Path) -> N
 
 @pytest.mark.slow
 def test_every_benchmark_is_listed_in_the_readme() -> None:
-    names = run(ROOT / "bench", "--list").stdout.split()
+    names = run(ROOT / "tools" / "bench", "--list").stdout.split()
     assert len(names) >= 5
-    text = (ROOT / "bench" / "README.md").read_text()
+    text = (ROOT / "tools" / "bench" / "README.md").read_text()
     assert [name for name in names if f"`{name}.py`" not in text] == []

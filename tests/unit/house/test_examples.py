@@ -120,7 +120,7 @@ def test_seldon_1_is_configured_with_the_model_server_that_the_operator_requests
     version = yaml.safe_load((ROOT / "helm" / "sluice" / "Chart.yaml").read_text())["appVersion"]
     image = {"image": "sluice-serving", "defaultImageVersion": version}
     assert (server[0], server[1]["protocols"]["v2"]) == (IMPLEMENTATION, image)
-    dockerfile = (ROOT / "serving" / "Dockerfile").read_text()
+    dockerfile = (ROOT / "packages" / "serving" / "Dockerfile").read_text()
     assert f"\nUSER {told['defaultUserID']}:" in dockerfile
     page = (ROOT / "docs" / "get-started" / "install.md").read_text()
     assert f"`/seldon/NAMESPACE/churn/v2/models/{CONTAINER}/infer`" in page

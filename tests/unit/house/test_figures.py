@@ -57,7 +57,7 @@ def test_results_are_written_and_kept_when_other_benchmarks_run(house):
     found = "\n".join(rows(house))
     assert "slowest of 24 weight changes under load: 62 ms, at most 100 ms | yes |" in found
     assert "0 of 4,321 requests failed meanwhile, at most 0 | yes |" in found
-    assert "| `bench/judge/cost.py` | cheap | yes |" in found
+    assert "| `tools/bench/judge/cost.py` | cheap | yes |" in found
     assert (
         (house / "docs" / "internals" / "figures.md")
         .read_text()
@@ -95,11 +95,11 @@ def test_each_seldon_version_has_its_own_rows(house):
     measured(house, "bench/seldon-2.6.0.json", document)
     assert figures.main(house) == 1  # because of the failed requests
     found = "\n".join(rows(house))
-    head = "| `bench/stack/seldon.py on 2.6.0` | "
+    head = "| `tools/bench/stack/seldon.py on 2.6.0` | "
     assert f"{head}canary: Promoted after 30.5 s | yes |" in found
     assert f"{head}server Pods killed, models of two replicas: 0 of 900 requests failed |" in found
     assert f"{head}server Pods evicted, models of two replicas: 4 of 1,234 requests" in found
-    assert "| `bench/stack/seldon.py on 2.10.2` | not measured yet | |" in found
+    assert "| `tools/bench/stack/seldon.py on 2.10.2` | not measured yet | |" in found
 
 
 def test_the_page_has_a_row_for_every_command_and_every_command_exists():

@@ -24,8 +24,9 @@ def test_the_standard_library_wins_over_our_folders_in_the_root() -> None:
 @pytest.mark.parametrize("unit", UNITS)
 def test_each_unit_is_a_self_contained_package(unit: str) -> None:
     described = tomllib.loads((ROOT / unit / "pyproject.toml").read_text())["project"]
-    assert described["name"] == f"sluice-{unit}"
-    imported = "sluice" if unit == "sdk" else f"sluice_{unit.replace('-', '_')}"
+    name = unit.removeprefix("packages/")
+    assert described["name"] == f"sluice-{name}"
+    imported = "sluice" if name == "sdk" else f"sluice_{name.replace('-', '_')}"
     assert (ROOT / unit / "src" / imported / "__init__.py").exists()
     assert (ROOT / unit / "src" / imported / "py.typed").exists()
     assert (ROOT / unit / "README.md").read_text().count("\n") > 10
@@ -54,7 +55,9 @@ def test_every_unit_has_the_project_licence() -> None:
 
 def test_every_unit_is_in_the_workspace_or_has_a_lock_of_its_own() -> None:
     workspace = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["uv"]["workspace"]
-    assert sorted([*workspace["members"], *OWN_LOCKS]) == sorted(UNITS)
+    members = {path for pattern in workspace["members"] for path in ROOT.glob(pattern)}
+    assert members == {ROOT / unit for unit in UNITS}
+    assert workspace["exclude"] == list(OWN_LOCKS)
     assert all((ROOT / unit / "uv.lock").exists() for unit in OWN_LOCKS)
 
 
@@ -71,7 +74,7 @@ def test_build_dependencies_are_pinned_identically_everywhere() -> None:
 
 
 def test_seldon_core_stays_the_last_release_under_the_apache_licence() -> None:
-    locked = tomllib.loads((ROOT / "serving-v1" / "uv.lock").read_text())["package"]
+    locked = tomllib.loads((ROOT / "packages" / "serving-v1" / "uv.lock").read_text())["package"]
     assert {p["version"] for p in locked if p["name"] == "seldon-core"} == {"1.17.1"}
 
 
@@ -81,7 +84,7 @@ def test_both_environments_open_the_same_pickles() -> None:
             package["name"]: package["version"]
             for package in tomllib.loads(path.read_text())["package"]
         }
-        for path in (ROOT / "uv.lock", ROOT / "serving" / "uv.lock")
+        for path in (ROOT / "uv.lock", ROOT / "packages" / "serving" / "uv.lock")
     )
     for name in ("scikit-learn", "pandas", "numpy", "cloudpickle"):
         assert ours[name] == theirs[name], name

@@ -11,7 +11,7 @@ FILES = {
     ".gitignore": "*.pyc",
     "pytest.ini": "",
     "uv.lock": "",
-    "serving/uv.lock": "",
+    "packages/serving/uv.lock": "",
     "a/code.py": "",
     "b/code.py": "",
     "tests/test_a.py": "def test_a(): ...",
@@ -26,7 +26,7 @@ FILES = {
 def root(tmp_path):
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
     for name, text in FILES.items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     return tmp_path
 

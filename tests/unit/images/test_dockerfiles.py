@@ -120,14 +120,16 @@ def test_all_images_prepare_their_builder_identically() -> None:
 
 def test_images_share_the_layers_of_their_common_libraries() -> None:
     assert "useradd" in shared_steps(*(str(path.parent) for path in paths()))
-    assert "=scikit-learn" in shared_steps("components", "serving", "serving-v1")
-    assert "--no-install-local" in shared_steps("serving", "serving-v1")
+    assert "=scikit-learn" in shared_steps("components", "packages/serving", "packages/serving-v1")
+    assert "--no-install-local" in shared_steps("packages/serving", "packages/serving-v1")
 
 
 def test_libraries_shared_by_steps_and_model_server_are_locked_identically() -> None:
     text = (ROOT / "components" / "Dockerfile").read_text()
     shared = set(re.findall(r"--(?:no|only)-install-package=([\w-]+)", text))
-    locks = (tomllib.loads((ROOT / unit / "uv.lock").read_text()) for unit in (".", "serving"))
+    locks = (
+        tomllib.loads((ROOT / unit / "uv.lock").read_text()) for unit in (".", "packages/serving")
+    )
     steps, server = (
         {(one["name"], one["version"]) for one in lock["package"] if one["name"] in shared}
         for lock in locks
@@ -153,7 +155,7 @@ def test_the_mlflow_server_version_matches_its_clients() -> None:
         [name for name in project["dependencies"] if name.startswith("mlflow==")]
         for project in (
             tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"]
-            for folder in ("images/mlflow", "components")
+            for folder in ("tools/images/mlflow", "components")
         )
     )
     assert served == asked != []
@@ -163,9 +165,9 @@ def test_the_mlflow_server_version_matches_its_clients() -> None:
 def test_no_secret_and_no_build_output_gets_into_a_context() -> None:
     inside = [path.relative_to(ROOT).as_posix() for path in files()]
     assert not any(is_in_context(name) for name in inside if name.startswith(("tests/", "docs/")))
-    assert not is_in_context("serving/.venv/bin/python")
+    assert not is_in_context("packages/serving/.venv/bin/python")
     assert not is_in_context("operator/src/sluice_operator/__pycache__/model.pyc")
-    assert is_in_context("core/src/sluice_core/types.py")
+    assert is_in_context("packages/core/src/sluice_core/types.py")
 
 
 def test_the_build_script_names_an_unknown_image_or_unusable_builder() -> None:

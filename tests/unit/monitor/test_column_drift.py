@@ -1,4 +1,4 @@
-"""One column over hours and weeks. bench/monitor measures the error rates."""
+"""One column over hours and weeks. tools/bench/monitor measures the error rates."""
 
 from collections import Counter
 from dataclasses import replace

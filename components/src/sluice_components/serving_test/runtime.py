@@ -19,7 +19,9 @@ def find_serving_python() -> Path:
     """
     checkout = Path(__file__).resolve().parents[4]
     named = os.environ.get(SERVING_PYTHON)
-    python = Path(named) if named else checkout / "serving" / ".venv" / "bin" / "python"
+    python = (
+        Path(named) if named else checkout / "packages" / "serving" / ".venv" / "bin" / "python"
+    )
     if python.exists():
         return python.absolute()
     if not named and find_spec("sluice_serving") is not None:

@@ -20,7 +20,7 @@ from sluice_package.schema import Column, ColumnType, Schema
 from support.data.training_rows import TARGET, estimator, fitted
 from support.messages import assert_message, raises
 
-SERVING = Path(__file__).parents[4] / "serving" / "src"
+SERVING = Path(__file__).parents[4] / "packages" / "serving" / "src"
 TREES = estimator("ensemble.HistGradientBoostingClassifier", max_iter=5)
 KINDS = (
     estimator(max_iter=300),
