@@ -19,7 +19,7 @@ PARTS ?= parts
 BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
-.PHONY: help init environments fmt lint type type-others generate verify snapshots demo bench wheel docs oracles clean \
+.PHONY: help init environments fmt lint type type-others generate version verify snapshots demo bench wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside suites \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
@@ -129,7 +129,13 @@ snapshots: environments integration-programs ## Rewrite the snapshots of message
 generate: environments ## Regenerate all generated files
 	$(RUN) python tools/generate.py
 
+version: $(UV) ## Set the version of all packages, images and charts, as in `make version VERSION=0.3.0`
+	python3 tools/release/set_version.py $(VERSION)
+	for project in . $(OWN_LOCKS) tools/images/mlflow; do $(UV) lock --quiet --project $$project || exit 1; done
+	$(SUBMAKE) generate
+
 verify: environments ## Fail when a generated file is not up to date
+	$(RUN) python tools/release/set_version.py --check
 	$(RUN) python tools/generate.py --check
 
 demo: .venv/.synced packages/serving/.venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
@@ -147,7 +153,7 @@ docs: $(UV) ## Build the documentation site in build/site; fails on a broken lin
 oracles: $(UV) ## Check the judge against confseq, savvi, scipy and statsmodels; needs a C++ compiler and libboost-dev
 	@# the first call installs the build dependencies of confseq
 	cd tests/oracles && ../../$(UV) sync --frozen --quiet --no-install-package confseq && ../../$(UV) sync --frozen --quiet
-	cd tests/oracles && PYTHONPATH=../../operator/src:../../packages/core/src:../../packages/kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
+	cd tests/oracles && PYTHONPATH=../../operator/src:../../packages/base/src:../../packages/core/src:../../packages/kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
 
 e2e: ## Tier 3: wheel, demo, images and the whole stack on the node; needs Debian, Go and root
 	@$(TIMED) 'make e2e' $(SUBMAKE) --jobs 2 e2e-stack e2e-beside

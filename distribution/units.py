@@ -20,12 +20,14 @@ class UnitRequirements(MetadataHookInterface):
     """Reads the requirements of each unit, extras included."""
 
     def update(self, metadata: dict[str, Any]) -> None:
-        """Fill in the dependencies."""
+        """Fill in the description and the dependencies."""
         if sys.version_info >= FIRST_UNUSABLE_PYTHON:
             raise SystemExit(
                 "Sluice needs Python 3.11 or 3.12, because MLServer supports no later version."
                 " Use one of those, for example with `uv tool install --python 3.12`."
             )
+        readme = (CHECKOUT / "README.md").read_text(encoding="utf-8")
+        metadata["readme"] = {"content-type": "text/markdown", "text": readme}
         metadata["dependencies"] = list_requirements()
         extras = read_settings(CHECKOUT / "components")["project"]["optional-dependencies"]
         metadata["optional-dependencies"] = {name: extras[name] for name in LEFT_TO_USERS}

@@ -1,7 +1,7 @@
 """`sluice apply` and `sluice delete` on a real API server."""
 
-from sluice.services.cluster.objects import ClusterObjects
-from sluice.services.target import Target
+from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.target import Target
 from sluice_core.api.load import load, parse
 from sluice_kube.resources import FIELD_MANAGER, MODEL_DEPLOYMENT
 from sluice_operator.controller.desired_spec import document_of

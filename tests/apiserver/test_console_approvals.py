@@ -5,7 +5,7 @@ import re
 
 import pytest
 from sluice.services.approvals import requests
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import GOVERNANCE_POLICY, INCIDENT, MODEL_APPROVAL, MODEL_DEPLOYMENT

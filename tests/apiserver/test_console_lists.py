@@ -1,10 +1,10 @@
 """Later requests for a long list read only its changes, with the user's own rights."""
 
 import pytest
-from sluice.services import kept_lists
-from sluice.services.access import Access
-from sluice.services.kept_lists import KeptLists
-from sluice.services.target import Target
+from sluice.services.installation import kept_lists
+from sluice.services.installation.access import Access
+from sluice.services.installation.kept_lists import KeptLists
+from sluice.services.installation.target import Target
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.login import login

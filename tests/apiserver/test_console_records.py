@@ -8,8 +8,8 @@ from functools import partial
 from zipfile import ZipFile
 
 import pytest
-from sluice.services.access import share_login
-from sluice.services.target import Backends, Target
+from sluice.services.installation.access import share_login
+from sluice.services.installation.target import Backends, Target
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
 from sluice_console.server import serve_app

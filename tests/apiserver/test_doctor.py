@@ -21,6 +21,7 @@ from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.reader import Reader
 from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
+from sluice_base.version import VERSION
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -40,7 +41,7 @@ KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FOREIGN = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")
 NOWHERE = "255.255.255.255"
 """An address that the kernel immediately refuses to connect to."""
-IMAGE = "sluice-ledger:0.1.0"
+IMAGE = f"sluice-ledger:{VERSION}"
 
 
 @pytest.fixture(scope="module")

@@ -9,13 +9,13 @@ import pytest
 import sluice
 import yaml
 from sluice.services.approvals import requests
-from sluice.services.attestations import submit_to
+from sluice.services.approvals.attestations import submit_to
 from sluice.services.backup.cluster import APPROVALS_KEPT
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_core.api.attestation import AttestationSpec
 from support.admission.objects import (
     DIGEST,

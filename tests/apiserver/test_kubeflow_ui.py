@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 import yaml
-from sluice.services.default_policy import build_quality_gate
 from sluice.services.kubeflow_ui.deployment import Release, connect, deploy_release
+from sluice.services.policy.default_policy import build_quality_gate
 from sluice_components import cluster
 from sluice_components.deploy.stage import ModelVersion
 from sluice_components.errors import ProjectError

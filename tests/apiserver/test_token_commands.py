@@ -4,8 +4,8 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from sluice.services.target import Target
-from sluice.services.tokens import create_token
+from sluice.services.installation.target import Target
+from sluice.services.serving.tokens import create_token
 from support.cli.command_line import sluice
 from support.kube.sluice_kinds import install_kinds
 

@@ -1,7 +1,7 @@
 """The approval screen in a browser: its states, and an approval by keyboard."""
 
 from playwright.sync_api import expect
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.server import serve_console
 from support.console.browser import check_page, open_page, visit
 from support.console.governed import PAGE, build_packages, run_site

@@ -13,9 +13,9 @@ from zipfile import ZipFile
 import httpx
 import pytest
 from playwright.sync_api import expect
-from sluice.services.access import VIEW_DEPLOYMENTS, Access, share_login
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.target import Backends, Target
+from sluice.services.installation.access import VIEW_DEPLOYMENTS, Access, share_login
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Backends, Target
 from sluice_console.__main__ import build_app
 from sluice_console.screens import ROUTERS
 from sluice_console.screens.audit import QUESTIONS

@@ -5,7 +5,7 @@ from zipfile import ZipFile
 
 import pytest
 from playwright.sync_api import expect
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_console.server import serve_console
 from sluice_core.phase import Phase

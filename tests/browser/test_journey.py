@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 import pytest
 from playwright.sync_api import Page, expect
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.status import open_rollouts
 from sluice_console.server import serve_console
 from sluice_core.user import find_user
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL

@@ -4,9 +4,9 @@ import math
 
 import pytest
 from playwright.sync_api import expect
+from sluice.services.installation.target import Target
 from sluice.services.monitor.report import render_report
 from sluice.services.monitor.view import read_views
-from sluice.services.target import Target
 from sluice_components.project.load import load_project
 from sluice_console.server import serve_console
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, TRAINING_RUN

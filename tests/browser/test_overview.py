@@ -1,7 +1,7 @@
 """The overview in a browser: its states, and searching by keyboard."""
 
 from playwright.sync_api import expect
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.server import serve_console
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.laptop.lock import hold_lock

@@ -10,7 +10,7 @@ from jinja2 import DictLoader
 from playwright.sync_api import expect
 from sluice.errors import UnavailableError
 from sluice.services.audit_trail import questions
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console import app, slow_reads
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import load_templates

@@ -4,7 +4,8 @@ import sluice
 from playwright.sync_api import expect
 from sluice_components.evaluate.report import html_report
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
-from sluice_components.project.config import Acceptance, Metric
+from sluice_components.project.checks import Acceptance
+from sluice_components.project.metrics import Metric
 from support.console.browser import check_page, open_page
 from support.data.training_rows import FEATURES, TARGET, examples, fitted, trips
 

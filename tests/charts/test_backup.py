@@ -150,7 +150,7 @@ def test_an_invalid_value_is_rejected_and_named(value, told):
         (1, None, None, None, ("Absent",)),
     ],
 )
-def test_the_alerts_report_failed_old_and_absent_backups(  # noqa: PLR0913, PLR0917 - one case
+def test_the_alerts_report_failed_old_and_absent_backups(
     tmp_path, hours, due, succeeded, active, firing
 ):
     rules = yaml.safe_load((EXAMPLES / "alerts.yaml").read_text())["spec"]

@@ -5,8 +5,8 @@ from base64 import b64decode
 
 import httpx
 import pytest
-from sluice.services.cluster.installation import connect
-from sluice.services.target import Target
+from sluice.services.installation.cluster.installation import connect
+from sluice.services.installation.target import Target
 from sluice_kube.resources import SECRET
 from support.charts.helm import profile, rendered
 from support.cli.forwarded_installation import (

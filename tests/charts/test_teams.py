@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from sluice.services.audit_log.checkpoints import load_kept_checkpoints
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_core.controller.settings import read_settings
 from sluice_core.types import GateQuery

@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 import pytest
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from support.cli.plain_log import assert_plain_log
 from support.console.client import Html, open_console
 from support.eventually import eventually

@@ -11,8 +11,9 @@ from zipfile import ZipFile
 
 import pytest
 import yaml
-from sluice.services.registry_access import open_registry
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from packaging.version import Version
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice_components.register.same_model import digest_model
 from sluice_components.registry import folder_of
 from sluice_package.package import ModelPackage
@@ -139,7 +140,7 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
     run(*installer, "install", *options, source.format(git_url), cwd=ROOT)
     with ZipFile(wheel) as archive:
         names = archive.namelist()
-        metadata = f"sluice-{version()}.dist-info/METADATA"
+        metadata = f"sluice-{Version(version())}.dist-info/METADATA"
         assert (tmp_path / metadata).read_bytes() == archive.read(metadata)
     assert {"sluice/__init__.py", "sluice_serving/runtime.py"} <= set(names)
     templates = (

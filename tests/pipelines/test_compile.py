@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice_base.version import VERSION
 from sluice_components.image import IMAGE
 from sluice_components.project.load import load_project
 from sluice_pipelines.manifest import (
@@ -98,7 +99,7 @@ def test_registration_waits_for_package_and_evaluation(ir):
 
 def test_every_task_runs_in_our_image_at_a_fixed_tag(project):
     assert {one["image"] for one in executors_of(documents(project)[0]).values()} == {IMAGE}
-    assert IMAGE == "sluice-components:0.1.0"
+    assert f"sluice-components:{VERSION}" == IMAGE
 
 
 def test_the_image_is_chosen_when_the_pipeline_is_compiled(project):

@@ -15,7 +15,7 @@ from sluice import Client
 from sluice.services.impact.completion import list_names
 from sluice.services.impact.graph import build_graph, find_readers
 from sluice.services.impact.models import read_registry
-from sluice.services.model_registry import tracking_uri
+from sluice.services.installation.model_registry import tracking_uri
 from sluice_components.project.load import load_project
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import MODEL_DEPLOYMENT

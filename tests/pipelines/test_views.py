@@ -152,7 +152,7 @@ def test_a_changed_event_changes_the_cache_key(folder, project, request):
         ("column", "customer", "feature", ["spent_7d", "complaints"]),
     ],
 )
-def test_impact_traces_the_inputs_of_a_view(folder, result, kind, name, role, names):  # noqa: PLR0913, PLR0917
+def test_impact_traces_the_inputs_of_a_view(folder, result, kind, name, role, names):
     done = sluice(folder, "impact", kind, name, "-o", "json")
 
     assert done.returncode == 0, done.stderr

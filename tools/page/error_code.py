@@ -1,11 +1,13 @@
 """The error codes, collected from the `code="..."` arguments in the source of each unit."""
 
 import re
+import tomllib
 from pathlib import Path
 
 from tools.page.mark import marked_page
 
 ROOT = Path(__file__).resolve().parents[2]
+MEANINGS = "tools/page/error_codes.toml"
 CODE = re.compile(r'\bcode(?:: str = |=)"([A-Z]\w+)"')
 PAGE = """\
 # Error codes
@@ -17,9 +19,11 @@ and Python exceptions have it as the attribute `code`.
 An exception class that has only one cause is not listed here. Its code is the name of the class
 without `Error`: `ConflictError` has the code `Conflict`.
 
-A pipeline step runs in another process, and only the class of its error reaches the command.
-A failed `sluice train` therefore shows the code of that class, such as `Source` or `Acceptance`.
+A failed training step has two codes: its cause, and the class of that cause. `sluice train` prints
+both, as in `[TooManyQuarantined] [Contract]`. In Python, they are `cause_code` and `code`.
 
+| Code | Meaning |
+| --- | --- |
 {rows}
 """
 
@@ -28,6 +32,11 @@ def page() -> str:
     """Return the page, with the codes in alphabetical order."""
     paths = (*ROOT.glob("*/src/**/*.py"), *ROOT.glob("packages/*/src/**/*.py"))
     texts = (path.read_text(encoding="utf-8") for path in paths)
-    codes = sorted({code for text in texts for code in CODE.findall(text)})
-    rows = "\n".join(f"- `{code}`" for code in codes)
-    return marked_page(PAGE.format(rows=rows), source="*/src/")
+    codes = {code for text in texts for code in CODE.findall(text)}
+    meanings = tomllib.loads((ROOT / MEANINGS).read_text(encoding="utf-8"))
+    if missing := sorted(codes - meanings.keys()):
+        raise SystemExit(f"{MEANINGS}: add the meaning of {', '.join(missing)}")
+    if unused := sorted(meanings.keys() - codes):
+        raise SystemExit(f"{MEANINGS}: no error has the code {', '.join(unused)}")
+    rows = "\n".join(f"| `{code}` | {meanings[code]} |" for code in sorted(codes))
+    return marked_page(PAGE.format(rows=rows), source=MEANINGS)

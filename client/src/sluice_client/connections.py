@@ -77,8 +77,8 @@ def _load_authorities() -> ssl.SSLContext:
 def _is_direct(host: str) -> bool:
     """Return whether a host is local, in the cluster, or in a network that `NO_PROXY` lists.
 
-    httpx matches the names in `NO_PROXY`, but not its networks. The ledger's client has the same
-    rules, in `sluice_ledger.network`.
+    httpx matches the names in `NO_PROXY`, but not its networks. Unlike
+    `sluice_base.network`, this also bypasses the proxy for a Service's full name outside a Pod.
     """
     in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
     try:

@@ -6,11 +6,13 @@ class SluiceError(Exception):
 
     Attributes:
         code: A stable identifier of the cause. The message may change between releases.
+        cause_code: The more specific code of a failed pipeline step's error, or else `code`.
     """
 
-    def __init__(self, *args: object, code: str = "") -> None:
+    def __init__(self, *args: object, code: str = "", cause_code: str = "") -> None:
         super().__init__(*args)
         self.code = code or type(self).__name__.removesuffix("Error")
+        self.cause_code = cause_code or self.code
 
 
 class InvalidInputError(SluiceError, ValueError):
@@ -36,8 +38,10 @@ class TaskError(SluiceError):
         is_final: Whether a retry would fail in the same way, as after a rollback.
     """
 
-    def __init__(self, *args: object, code: str = "", is_final: bool = False) -> None:
-        super().__init__(*args, code=code)
+    def __init__(
+        self, *args: object, code: str = "", cause_code: str = "", is_final: bool = False
+    ) -> None:
+        super().__init__(*args, code=code, cause_code=cause_code)
         self.is_final = is_final
 
 

@@ -154,7 +154,7 @@ class Predictor(_Base[httpx.Client]):
 
     _kind = httpx.Client
 
-    def predict(  # noqa: PLR0913 - keyword-only options
+    def predict(
         self,
         record: Record,
         *,
@@ -184,7 +184,7 @@ class Predictor(_Base[httpx.Client]):
         people = People(user, subject, subject_column)
         return self._run(self._model.predict([record], people, request_id, probabilities))[0]
 
-    def predict_many(  # noqa: PLR0913 - keyword-only options
+    def predict_many(
         self,
         records: Iterable[Record],
         *,
@@ -279,7 +279,7 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
 
     _kind = httpx.AsyncClient
 
-    async def predict(  # noqa: PLR0913 - keyword-only options
+    async def predict(
         self,
         record: Record,
         *,
@@ -295,7 +295,7 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
             0
         ]
 
-    async def predict_many(  # noqa: PLR0913 - keyword-only options
+    async def predict_many(
         self,
         records: Iterable[Record],
         *,

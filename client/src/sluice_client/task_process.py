@@ -54,7 +54,12 @@ def run_task(
                 outcome[kind] = value
     if error := outcome.get("error"):
         message = f"{_hide(error['message'], secrets)} [{error['code']}]"
-        raise TaskError(message, code=error["code"], is_final=error["final"])
+        raise TaskError(
+            message,
+            code=error["code"],
+            cause_code=error.get("cause_code", ""),
+            is_final=error["final"],
+        )
     if "result" not in outcome:
         raise TaskError(
             f"{command[0]} exited with status {process.returncode} and no result ({last}); check"

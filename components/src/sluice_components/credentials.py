@@ -7,11 +7,10 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from sluice_kube.address_secrets import (
+from sluice_base.masking import (
     VARIABLE,
     find_login,
     has_secret_parameter,
-    hide_logins,
     hide_parameters,
     remove_logins,
 )
@@ -110,11 +109,6 @@ def _content(path: str, name: str) -> str:
             f"{path}: cannot read the secret file ({error}); check {name}_FILE",
             code="UnreadableSecret",
         ) from error
-
-
-def hide_passwords(text: str) -> str:
-    """Replace the user information and the secret parameters of each address with `***`."""
-    return hide_parameters(hide_logins(text))
 
 
 def strip_login(address: str) -> str:

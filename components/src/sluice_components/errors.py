@@ -25,27 +25,14 @@ their callers report as one of these errors. Any other exception is a bug.
 
 from collections.abc import Iterable
 
+from sluice_base.errors import CodedError
 from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
 
 from sluice_components.problem import Problem
 
 
-class ComponentError(Exception):
+class ComponentError(CodedError):
     """Base class of the components' expected errors."""
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
-
-
-class InvalidValueError(ValueError):
-    """A value is invalid. This is a `ValueError` so that pydantic validators can raise it."""
-
-    def __init__(self, message: str, *, code: str = "") -> None:
-        super().__init__(message)
-        self.code = code
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class ProjectError(ComponentError):

@@ -11,7 +11,8 @@ import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 from sluice_package.schema import ColumnType
 
-from sluice_components.project.config import Project, Task
+from sluice_components.project.config import Project
+from sluice_components.project.target import Task
 
 _MOST_CLASSES: Final = 10
 """An integer target with more distinct values is more likely numeric than categorical."""

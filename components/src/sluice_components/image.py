@@ -4,9 +4,10 @@ import os
 import re
 from typing import Final
 
-from sluice_components.errors import InvalidValueError
+from sluice_base.errors import InvalidValueError
+from sluice_base.version import VERSION
 
-IMAGE: Final = os.environ.get("SLUICE_COMPONENTS_IMAGE", "sluice-components:0.1.0")
+IMAGE: Final = os.environ.get("SLUICE_COMPONENTS_IMAGE", f"sluice-components:{VERSION}")
 """Registry, name and tag; `SLUICE_COMPONENTS_IMAGE` overrides it at compile time."""
 _REFERENCE: Final = re.compile(
     r"(?P<name>([\w.-]+:\d+/)?[\w.-]+(/[\w.-]+)*)"

@@ -17,7 +17,7 @@ from sluice_package.objective import (
 from sluice_components.errors import TargetError
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.model_inputs import class_text
-from sluice_components.project.config import StatedObjective
+from sluice_components.project.target import StatedObjective
 
 CLEAR_MINORITY: Final = 0.4
 """A class with a smaller share is unlikely to be the larger one in the next training."""

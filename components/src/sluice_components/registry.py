@@ -13,10 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from sluice_base.masking import hide_passwords
 from sluice_package.private_folder import OWNER_ONLY
 from typing_extensions import override
 
-from sluice_components.credentials import hide_passwords
 from sluice_components.errors import RegistrationError, RegistryUnavailableError
 from sluice_components.model_source import locate_version, prepare_mlflow
 from sluice_components.moved_registry import update_paths

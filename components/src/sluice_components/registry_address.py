@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
+
 from sluice_components.errors import RegistrationError
 
 TRACKING_URI: Final = "MLFLOW_TRACKING_URI"

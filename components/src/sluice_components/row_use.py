@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from sluice_components.project.config import Project, TemporalSplit
+from sluice_components.project.config import Project
+from sluice_components.project.split import TemporalSplit
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.row_sample import count_training_rows, read_sample
 

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from sluice_base.errors import CODE_MARK, CodedError
 from sluice_kube.errors import (
     ForbiddenError,
     InvalidError,
@@ -89,6 +90,8 @@ def report_permanent_failure(termination_log: Path = TERMINATION_LOG) -> Iterato
     try:
         yield
     except Exception as error:
+        if _IN_STEP in os.environ and isinstance(error, CodedError):
+            sys.stderr.write(f"\n{CODE_MARK}{error.code}\n")
         if _IN_STEP not in os.environ or not is_permanent(error):
             raise
         message = f"{NOT_RETRIED}: {error}"

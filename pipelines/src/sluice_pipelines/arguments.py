@@ -7,17 +7,11 @@ from dataclasses import asdict
 from typing import Any, NamedTuple
 
 from sluice_components.parameter import pack
-from sluice_components.project.config import (
-    AUTO,
-    Metric,
-    Project,
-    RegressionMetric,
-    ServingMetric,
-    Task,
-    TemporalSplit,
-    Tune,
-    as_parameter,
-)
+from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.estimator import Tune
+from sluice_components.project.metrics import Metric, RegressionMetric, ServingMetric
+from sluice_components.project.split import TemporalSplit
+from sluice_components.project.target import AUTO, Task
 from sluice_components.tune.default_space import build_default_space
 from sluice_features.packaged import identify_view
 from sluice_package.portable.output_rule import OutputRule

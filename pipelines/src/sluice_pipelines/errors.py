@@ -6,7 +6,10 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
 
+from sluice_base.errors import CodedError
+
 _OURS: Final = (
+    "sluice_base.errors.",
     "sluice_components.errors.",
     "sluice_components.predict.errors.",
     "sluice_kube.errors.",
@@ -25,7 +28,7 @@ _OUT_OF_MEMORY: Final = re.compile(
 """The messages with which libraries report that memory is exhausted."""
 
 
-class PipelineError(Exception):
+class PipelineError(CodedError):
     """Base class of pipeline errors.
 
     PipelineError
@@ -38,11 +41,6 @@ class PipelineError(Exception):
        ├─ KubeflowNotFoundError     there is no such run or schedule
        └─ RunFailedError            a run ended without succeeding
     """
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class RecordError(PipelineError):
@@ -81,9 +79,11 @@ class RunFailedError(KubeflowError):
 class PipelineFailedError(PipelineError):
     """A step failed; the message names the step, the reason and the log."""
 
-    def __init__(self, step: str, reason: str, log: str, *, code: str = "") -> None:
+    def __init__(
+        self, step: str, reason: str, log: str, *, code: str = "", cause_code: str = ""
+    ) -> None:
         """Store the parts for callers that format the error themselves."""
-        super().__init__(f"{step}: {reason} (log: {log})", code=code)
+        super().__init__(f"{step}: {reason} (log: {log})", code=code, cause_code=cause_code)
         self.step = step
         self.reason = reason
         self.log = log
@@ -97,9 +97,11 @@ class StepFailure:
     code: str
     is_permanent: bool = False
     """Whether a retry would fail in the same way."""
+    cause_code: str = ""
+    """The code that the step raised. `code` names only its class, as in the first release."""
 
 
-def explain_exception(kind: str, message: str) -> StepFailure:
+def explain_exception(kind: str, message: str, cause_code: str = "") -> StepFailure:
     """Explain an exception, given its qualified type. Only the first paragraph is kept.
 
     Sluice's errors get the default code of their class. Other errors are reported with their type.
@@ -108,7 +110,7 @@ def explain_exception(kind: str, message: str) -> StepFailure:
     message = " ".join(line.strip() for line in (first, *takewhile(str.strip, rest))).strip()
     name = kind.rpartition(".")[2]
     if kind.startswith(_OURS):
-        return StepFailure(message, code=name.removesuffix("Error"))
+        return StepFailure(message, code=name.removesuffix("Error"), cause_code=cause_code)
     text = f"{name}: {message}" if message else name
     if _DISK_FULL.search(text):
         return StepFailure(
@@ -117,7 +119,7 @@ def explain_exception(kind: str, message: str) -> StepFailure:
         )
     if _OUT_OF_MEMORY.search(text):
         return StepFailure(f"ran out of memory; {_MORE_MEMORY} ({text})", code="OutOfMemory")
-    return StepFailure(text, code="StepFailed")
+    return StepFailure(text, code="StepFailed", cause_code=cause_code)
 
 
 def explain_kill(last_line: str) -> StepFailure:

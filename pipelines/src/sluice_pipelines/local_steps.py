@@ -8,6 +8,8 @@ import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from sluice_components.ingest.snapshot import list_snapshot_variables
+
 from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
 from sluice_pipelines.graph import Task
 from sluice_pipelines.module_runner import ModuleRunner
@@ -23,6 +25,7 @@ class LocalSteps:
 
     def __init__(self, modules: ModuleRunner) -> None:
         self._modules = modules
+        self._snapshots = list_snapshot_variables()  # steps start in other threads
 
     def describe(self, task: Task) -> Any:
         """See `Executor`. The first step's content key covers the code."""
@@ -41,7 +44,7 @@ class LocalSteps:
             return _run_inline(call, show)
         output = _Output(show)
         command = ["sluice_pipelines.step_main", call.encode()]
-        status = self._modules.run(command, output.read, task.variables)
+        status = self._modules.run(command, output.read, task.variables, self._snapshots)
         if status == 0:
             try:
                 return call.read_outputs()

@@ -9,7 +9,8 @@ from sluice_components.environment import environment, source_digest
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
 from sluice_components.parameter import shorten_names
 from sluice_components.problem import format_path
-from sluice_components.project.config import Features, Project
+from sluice_components.project.config import Project
+from sluice_components.project.features import Features
 from sluice_package.contract import Contract
 from sluice_package.layout import LINEAGE
 from sluice_package.package import ModelPackage

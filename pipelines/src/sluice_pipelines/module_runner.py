@@ -94,6 +94,7 @@ class ModuleRunner:
         command: Sequence[str],
         show: Callable[[str], object],
         variables: Mapping[str, str] | None = None,
+        late_variables: Mapping[str, str] | None = None,
     ) -> int:
         """Run a module, pass each output line to `show`, and return the exit status.
 
@@ -101,11 +102,12 @@ class ModuleRunner:
             command: Name and arguments of the module.
             show: Called with each line, including its line ending.
             variables: Additional environment variables.
+            late_variables: Variables that no library reads on import, so a fork can get them.
         """
         reader, writer = os.pipe()
         with os.fdopen(reader, encoding="utf-8", errors="replace") as lines:
             try:
-                process = self.start(command, writer, variables)
+                process = self.start(command, writer, variables, late_variables)
             finally:
                 os.close(writer)
             for line in lines:
@@ -113,10 +115,14 @@ class ModuleRunner:
             return process.wait()
 
     def start(
-        self, command: Sequence[str], output: int, variables: Mapping[str, str] | None = None
+        self,
+        command: Sequence[str],
+        output: int,
+        variables: Mapping[str, str] | None = None,
+        late_variables: Mapping[str, str] | None = None,
     ) -> Process:
         """Start a module that prints to a file descriptor."""
-        wanted, present = variables or {}, _collect_variables()
+        wanted, present = variables or {}, {**_collect_variables(), **(late_variables or {})}
         if self._server is not None and wanted.items() <= self._variables.items():
             with contextlib.suppress(ConnectionError), self._asked:
                 self._is_ready = self._is_ready or bool(self._server.recv(1))

@@ -181,7 +181,9 @@ class _Run:
             pause = None if result.is_permanent else next(pauses, None)
             if pause is None:
                 log = str(self.log_path)
-                raise PipelineFailedError(task.name, result.message, log, code=result.code)
+                raise PipelineFailedError(
+                    task.name, result.message, log, code=result.code, cause_code=result.cause_code
+                )
             note = f"{result.message}; retrying in {pause:g} s"
             self.log.change(task.name, StepState.WAITING, note)
             if self.stopped.wait(pause):

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.evaluation_report import Comparison, unpack_report
-from sluice_components.ingest.snapshot import share_snapshots
+from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.privacy.plan import INDEX_FILE
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
@@ -133,7 +133,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     place = Workspace(root=workspace.absolute())
     make_workspace(place.root)
     remote = settings or ClusterSettings()
-    with lock_workspace(place.root), share_snapshots(place.root):
+    with lock_workspace(place.root), keep_snapshots(place.root):
         if project.views and not remote.base:
             record_project_folder(place.root, project.name, base)
         ledgers = _list_ledgers(base, place, home) if project.has_subjects else ()

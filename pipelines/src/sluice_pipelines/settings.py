@@ -12,8 +12,9 @@ from typing import Annotated, Any, Final
 
 import yaml
 from pydantic import AfterValidator, Field, ValidationError, field_validator, model_validator
+from sluice_base.errors import InvalidValueError
 from sluice_components.credentials import find_passwords, has_password, strip_login
-from sluice_components.errors import InvalidValueError, ProjectError
+from sluice_components.errors import ProjectError
 from sluice_components.image import IMAGE, require_fixed_image
 from sluice_components.problem import Problem
 from sluice_components.project.field_types import Duration, Section

@@ -8,6 +8,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.errors import CodedError
 from sluice_components.artifacts import KINDS, Artifact, StepFunction, find_outputs
 
 from sluice_pipelines.graph import RETURNED
@@ -88,9 +89,9 @@ def _use_floats(structure: Any) -> Any:
     return json.loads(json.dumps(structure), parse_int=float)
 
 
-def describe_exception(error: BaseException) -> tuple[str, str]:
-    """Return the qualified type and the message of an exception, as a traceback shows them."""
+def describe_exception(error: BaseException) -> tuple[str, str, str]:
+    """Return an exception's qualified type and message, as a traceback shows them, and its code."""
     lines = "".join(traceback.format_exception_only(error)).splitlines()
     start = next(number for number, line in enumerate(lines) if not line.startswith(" "))
     kind, _, message = "\n".join(lines[start:]).partition(": ")
-    return kind, message
+    return kind, message, error.code if isinstance(error, CodedError) else ""

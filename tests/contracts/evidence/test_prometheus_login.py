@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sluice.services.local_server import build_prometheus_sources
 from sluice.services.rehearse.prometheus_baseline import measure_baseline
+from sluice.services.server.process import build_prometheus_sources
 from sluice_core.api.load import parse
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.errors import SpecError

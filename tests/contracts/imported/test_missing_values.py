@@ -14,7 +14,7 @@ from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.stage import import_model
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.cli.command_line import sluice
 from support.messages import assert_message, raises
 

@@ -16,7 +16,7 @@ from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.stage import import_model
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_package.example_requests import build_example_inputs
 from sluice_package.package import IMPORT
 from sluice_package.predictor import NoAnswerError, load_predictor

@@ -5,8 +5,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from sluice.services import label_options
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.policy import label_options
 from sluice_core.api.gate import Labels
 from sluice_core.tally import TallyQuery
 from sluice_core.types import GateQuery

@@ -4,9 +4,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from sluice.services.model_registry import WorkspaceRegistry
-from sluice.services.rollout_view import build_view
-from sluice.services.rollouts import Snapshot
+from sluice.services.installation.model_registry import WorkspaceRegistry
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
 from sluice_core.api.trainingrun import TrainingRunSpec
 from sluice_core.phase import Phase

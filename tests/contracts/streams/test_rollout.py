@@ -18,7 +18,7 @@ from confluent_kafka import Producer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import Pipeline
 from sklearn.preprocessing import OneHotEncoder
-from sluice.services.deployment_file import build_default_gate, format_deployment
+from sluice.services.policy.deployment_file import build_default_gate, format_deployment
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.streams.local import LocalStreams

@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import LeakageError, TargetError
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import (
+from sluice_components.project.source import Source
+from sluice_components.project.split import (
     GroupedSplit,
     RandomSplit,
-    Source,
     StratifiedSplit,
-    Target,
     TemporalSplit,
 )
+from sluice_components.project.target import Target
 from sluice_components.split.stage import SplitPlan, split
 from sluice_components.validate.stage import validate
 from support.data.tables import contract

@@ -7,7 +7,7 @@ from html.parser import HTMLParser
 from typing import Any
 
 import httpx
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.server import serve_console
 
 from support.eventually import eventually

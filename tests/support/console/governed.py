@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 from sluice.services.approvals import requests
-from sluice.services.attestations import attest_package, submit_attestations
-from sluice.services.target import Target
+from sluice.services.approvals.attestations import attest_package, submit_attestations
+from sluice.services.installation.target import Target
 from sluice_components.register.signatures import sign_package, write_signature
 from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey

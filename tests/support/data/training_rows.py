@@ -6,7 +6,8 @@ import numpy as np
 import pandas as pd
 from sluice_components.holdout_predictions import Predictions
 from sluice_components.model_inputs import LabelledRows
-from sluice_components.project.config import Estimator, Features, Unseen
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features, Unseen
 from sluice_components.train.stage import FittedModel, train
 
 TARGET = "late"

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from sluice_base.times import format_timestamp
 from sluice_kube.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -35,7 +36,6 @@ from sluice_operator.kube.server_side_apply import (
     build_object,
     copy_as_json,
     format_name,
-    format_timestamp,
     is_same_spec,
     matches_selector,
     merge_fields,

@@ -6,7 +6,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from sluice.services.attestations import attest_package, submit_attestations
+from sluice.services.approvals.attestations import attest_package, submit_attestations
 from sluice_components.register.audit import build_events
 from sluice_components.registry import RegisteredVersion
 from sluice_core.phase import Phase

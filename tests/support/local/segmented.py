@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from sluice.services.rollout_view import build_view
+from sluice.services.rollouts.view import build_view
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ModelComparison
 from sluice_operator.laptop.controller import Controller

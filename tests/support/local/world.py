@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 import yaml
-from sluice.services.rollouts import read_view
+from sluice.services.rollouts.status import read_view
 from sluice_core.api.load import parse
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid

@@ -6,7 +6,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 from sluice_components.model_inputs import class_text
-from sluice_components.project.config import Estimator, Features
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.train.stage import train
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, Schema

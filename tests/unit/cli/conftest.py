@@ -1,5 +1,5 @@
 import pytest
-from sluice.services.notices import listen_to_process
+from sluice.services.messages.notices import listen_to_process
 from sluice_cli.group import TERMINAL
 
 

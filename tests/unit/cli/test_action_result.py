@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from sluice.services.rollout_actions import reject_repeated_undo, wait_for_result
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.actions import reject_repeated_undo, wait_for_result
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import SpecError
 from sluice_core.phase import Phase

@@ -1,7 +1,7 @@
 """What `sluice ask` knows about a model's inputs before it reads a table."""
 
 import pytest
-from sluice.services.ask import Result, Row, describe_columns, format_cells
+from sluice.services.serving.ask import Result, Row, describe_columns, format_cells
 from sluice_cli.main import app
 from sluice_client import Prediction
 from sluice_components.project.load import load_project

@@ -17,12 +17,12 @@ import pytest
 import yaml
 from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.audit_trail.trail import AuditSource, open_trail
-from sluice.services.cluster.installation import connect
-from sluice.services.cluster.objects import LAST_APPLIED
-from sluice.services.component import PORTS, Component
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.model_registry import tracking_uri
-from sluice.services.target import Target
+from sluice.services.installation.cluster.installation import connect
+from sluice.services.installation.cluster.objects import LAST_APPLIED
+from sluice.services.installation.component import PORTS, Component
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.target import Target
 from sluice_components.materialize.stage import fill_package_plain
 from sluice_components.project.load import load_project
 from sluice_components.register.stage import RegistryLocation, register

@@ -1,7 +1,7 @@
 """Uploaded sources: a run in a cluster reads exactly the files that are on this machine."""
 
 import pytest
-from sluice.services.cluster.sources import find_local_sources, upload_unchanged
+from sluice.services.installation.cluster.sources import find_local_sources, upload_unchanged
 from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.source_file import find_files, join_address
 from sluice_components.project.load import load_project
@@ -105,7 +105,7 @@ def test_a_file_that_changes_during_its_upload_is_reported(find, tmp_path, monke
     (file,) = find("parts/a.csv").files.values()
     path = tmp_path / "project/parts/a.csv"
     monkeypatch.setattr(
-        "sluice.services.cluster.sources.upload_file", lambda *_: path.write_text("x")
+        "sluice.services.installation.cluster.sources.upload_file", lambda *_: path.write_text("x")
     )
     with raises(SourceError, "IncompleteFile", "a.csv"):
         upload_unchanged(file, f"{ROOT}/a.csv")

@@ -5,10 +5,14 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import yaml
-from sluice.services.default_policy import add_segments, build_prediction_gate, build_quality_gate
-from sluice.services.deployment_file import draft_spec
-from sluice.services.hypotheses import describe_harm, describe_safety
-from sluice.services.label_options import parse_label_options
+from sluice.services.policy.default_policy import (
+    add_segments,
+    build_prediction_gate,
+    build_quality_gate,
+)
+from sluice.services.policy.deployment_file import draft_spec
+from sluice.services.policy.label_options import parse_label_options
+from sluice.services.rollouts.hypotheses import describe_harm, describe_safety
 from sluice_core.api.load import parse_documents
 from sluice_core.api.metric import COMPARISONS
 from sluice_core.api.v1alpha1 import Gate

@@ -12,7 +12,7 @@ from sluice.services.erasure.ledger import erase_spools
 from sluice.services.erasure.procedure import reapply_if_restored
 from sluice.services.erasure.receipt import Erasure
 from sluice.services.erasure.redaction import hide_subjects
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_components.erasures import load_erasures
 from sluice_ledger.audit import AuditQuery, list_entries
 from sluice_ledger.batch import digest_user, join_subjects

@@ -5,11 +5,11 @@ import math
 import pytest
 from sluice.services.history.explain import format_counts
 from sluice.services.history.outcome import describe_proven_harm, describe_proven_safety
-from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice.services.rollout_page.charts import draw_estimate, draw_rates, find_unit
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
 from sluice.services.rollout_page.tiles import build_tiles, list_final_gates
+from sluice.services.rollouts.hypotheses import describe_harm, describe_safety
 from sluice_core.api.v1alpha1 import Gate, Spec, Strategy
 from sluice_core.types import Arm, KpiSums, Window
 from sluice_operator.judge.evidence import Evidence

@@ -11,7 +11,7 @@ from sluice.services.features import catalog
 from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import complete_views
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_components.project.load import load_project
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger

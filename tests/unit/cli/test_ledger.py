@@ -7,8 +7,8 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from sluice.services.file_submission import submit_labels
-from sluice.services.outcome_files import read_labels
+from sluice.services.labels.file_submission import submit_labels
+from sluice.services.labels.outcome_files import read_labels
 from sluice_cli import options as shared
 from sluice_cli.commands.ledger import app
 from sluice_cli.output import print_text

@@ -1,8 +1,8 @@
 """What `sluice up` reports when the installation does not respond."""
 
 import pytest
-from sluice.services import home as opened
-from sluice.services import local
+from sluice.services.installation import home as opened
+from sluice.services.local import control as local
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError

@@ -4,10 +4,10 @@ import errno
 import shutil
 
 import pytest
-from sluice.services.error_messages import format_error
-from sluice.services.file_submission import submit_labels
-from sluice.services.outcome_files import read_labels
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.labels.file_submission import submit_labels
+from sluice.services.labels.outcome_files import read_labels
+from sluice.services.messages.error_messages import format_error
 from sluice_ledger.errors import StoreError
 from sluice_ledger.url import open_ledger
 from support.cli.printed import assert_line
@@ -36,8 +36,8 @@ def test_a_full_disk_is_reported_with_a_remedy():
 
 
 def test_a_partly_stored_file_reports_its_progress(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("sluice.services.file_submission.BATCH", 2)
-    monkeypatch.setattr("sluice.services.ledger_access.open_ledger", SmallLedger)
+    monkeypatch.setattr("sluice.services.labels.file_submission.BATCH", 2)
+    monkeypatch.setattr("sluice.services.installation.ledger_access.open_ledger", SmallLedger)
     (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
     target = Target(home=tmp_path, is_home_given=True)
     with pytest.raises(StoreError):

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 from rich.console import Console
-from sluice.services.rollout_view import build_view
+from sluice.services.rollouts.view import build_view
 from sluice_cli.rollout_view import render_rollout
 from sluice_core.phase import Phase
 from sluice_operator.simulation.behaviour import Behaviour

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from sluice.services.model_registry import tracking_uri
+from sluice.services.installation.model_registry import tracking_uri
 from sluice_cli.main import app
 from sluice_cli.output import console
 from sluice_components.errors import AcceptanceError

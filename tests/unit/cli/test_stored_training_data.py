@@ -8,7 +8,7 @@ import sluice as api
 from sluice.services.erasure.receipt import Erasure
 from sluice.services.erasure.step_outputs import erase_workspace
 from sluice.services.erasure.subject_search import SubjectSearch
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.project.load import load_project
 from sluice_core.api.governance import GovernancePolicy

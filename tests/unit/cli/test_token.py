@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
-from sluice.services.served_model import find_router
-from sluice.services.target import Target
-from sluice.services.tokens import complete_clients, create_token, revoke_tokens
+from sluice.services.installation.target import Target
+from sluice.services.serving.served_model import find_router
+from sluice.services.serving.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice

@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from sluice.services.deployment_file import advise_on_file
+from sluice.services.policy.deployment_file import advise_on_file
 from sluice.services.training.summary import summarize
 from sluice_pipelines.runner import RowCounts, TrainingResult
 from support.cli.printed import find_numbers

@@ -5,9 +5,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from sluice.services.completion import complete_names
-from sluice.services.rollout_actions import wait_for_result
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.actions import wait_for_result
+from sluice.services.rollouts.completion import complete_names
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.phase import Phase

@@ -2,12 +2,12 @@
 
 import sys
 
-from sluice.services.version import read_version
+from sluice_base.version import VERSION
 from support.cli.command_line import sluice
 
 
 def test_the_command_prints_its_version(tmp_path):
-    assert sluice(tmp_path, "--version").stdout == f"sluice {read_version()}\n"
+    assert sluice(tmp_path, "--version").stdout == f"sluice {VERSION}\n"
 
 
 def test_the_version_is_read_from_the_single_wheel_distribution(tmp_path, monkeypatch):
@@ -15,4 +15,4 @@ def test_the_version_is_read_from_the_single_wheel_distribution(tmp_path, monkey
     record.parent.mkdir()
     record.write_text("Metadata-Version: 2.4\nName: sluice\nVersion: 9.8.7\n")
     monkeypatch.setattr(sys, "path", [str(tmp_path)])
-    assert read_version() == "9.8.7"
+    assert VERSION == "9.8.7"

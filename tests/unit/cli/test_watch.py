@@ -1,8 +1,8 @@
 """`sluice rollout get` and `watch` report the current state."""
 
 import pytest
-from sluice.services.rollout_view import build_view
-from sluice.services.rollouts import is_over, read_view
+from sluice.services.rollouts.status import is_over, read_view
+from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import show_changes
 from sluice_core.phase import Phase
 from sluice_operator.laptop.lock import hold_lock

@@ -3,7 +3,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
-from sluice_components.credentials import find_passwords, hide_passwords, read_secret_files
+from sluice_base.masking import hide_passwords
+from sluice_components.credentials import find_passwords, read_secret_files
 from sluice_components.errors import RegistrationError, RegistryUnavailableError, SecretError
 from sluice_components.registry import connect
 from support.messages import assert_message, raises

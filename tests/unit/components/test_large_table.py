@@ -16,8 +16,10 @@ from sluice_components.evaluate import holdout_rows
 from sluice_components.evaluate.holdout_check import require_unseen_rows
 from sluice_components.ingest.open_source import open_files
 from sluice_components.model_inputs import LabelledRows
-from sluice_components.project.config import Reviewed, Source, Target
+from sluice_components.project.config import Reviewed
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.source import Source
+from sluice_components.project.target import Target
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
 from sluice_components.row_sample import read_sample

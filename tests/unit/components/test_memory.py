@@ -14,7 +14,7 @@ from sluice_components.engine import open_engine
 from sluice_components.errors import SourceError
 from sluice_components.ingest import memory as estimate
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.data.tables import contract, csv_file
 from support.messages import raises
 

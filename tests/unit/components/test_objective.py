@@ -7,8 +7,8 @@ from scipy.special import expit, logit
 from sklearn.tree import DecisionTreeClassifier
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import AcceptanceError, ProjectError, TargetError
-from sluice_components.project.config import Source
 from sluice_components.project.load import build_project as parse_project
+from sluice_components.project.source import Source
 from sluice_components.project.yaml_document import parse_document
 from sluice_components.register.checks import read_evaluation, require_accepted
 from sluice_components.train.threshold import ThresholdPlan, choose_threshold, tune_threshold

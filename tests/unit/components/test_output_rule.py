@@ -14,7 +14,8 @@ from sluice_components.holdout_predictions import predict_holdout
 from sluice_components.predict.errors import OutputError
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
-from sluice_components.project.config import Source, Target
+from sluice_components.project.source import Source
+from sluice_components.project.target import Target
 from sluice_components.project.validation import check_positive_class
 from sluice_components.split.target import require_positive_class
 from sluice_package.contract import Contract

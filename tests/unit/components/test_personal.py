@@ -6,7 +6,8 @@ from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import ContractError, LeakageError, SourceError
 from sluice_components.ingest.stage import ingest
 from sluice_components.personal import hide_groups, mark_personal
-from sluice_components.project.config import Quality, Source, TableRules
+from sluice_components.project.quality import Quality, TableRules
+from sluice_components.project.source import Source
 from sluice_components.split.leakage import check_leakage
 from sluice_components.validate.stage import validate
 from support.data.tables import contract, csv_file

@@ -14,8 +14,10 @@ from sluice_components.evaluate.metrics import measure
 from sluice_components.evaluation_report import FeatureChoice, FeatureSelection, pack_report
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.package.stage import package_plain
-from sluice_components.project.config import RegressionMetric, Source, as_parameter
+from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
+from sluice_components.project.metrics import RegressionMetric
+from sluice_components.project.source import Source
 from sluice_components.refit.stage import refit_plain
 from sluice_components.register.mlflow_run import build_tags
 from sluice_components.reviewed_rows import REVIEWED_BY

@@ -3,7 +3,8 @@
 import time
 
 import pytest
-from sluice_components.credentials import has_password, hide_passwords, shows_secret, strip_login
+from sluice_base.masking import hide_passwords
+from sluice_components.credentials import has_password, shows_secret, strip_login
 from sluice_core import text
 
 KEY = "Zx81Qw7Tide93"

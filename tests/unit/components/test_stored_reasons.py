@@ -7,7 +7,8 @@ literals here, so that `make snapshots` cannot accept a change.
 
 import pandas as pd
 from sluice_components.dataset import read_frame, write_frame
-from sluice_components.project.config import REASONS, UNREADABLE, Quality, Reviewed, TableRules
+from sluice_components.project.config import REASONS, UNREADABLE, Reviewed
+from sluice_components.project.quality import Quality, TableRules
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
 from sluice_components.validate.stage import validate

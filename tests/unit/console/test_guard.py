@@ -3,7 +3,7 @@ import socket
 import httpx
 import pytest
 from sluice.errors import InvalidInputError
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.server import serve_console
 from support.console.client import Html, open_console
 

@@ -16,7 +16,7 @@ from sluice.errors import NotFoundError
 from sluice.services.audit_trail import questions
 from sluice.services.audit_trail.browsing import archive_dossier, read_entry_page
 from sluice.services.audit_trail.trail import AuditSource
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.app import create_app
 from sluice_console.links import Links
 from sluice_console.login import SecretLogin

@@ -9,7 +9,7 @@ import shutil
 import pytest
 from sluice.services.features import overview
 from sluice.services.features.store_access import open_target_store
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_components.project.load import load_project
 from sluice_console.screens import incidents as incident_screens
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN

@@ -4,7 +4,7 @@ import json
 from urllib.parse import quote
 
 import pytest
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.laptop.lock import hold_lock

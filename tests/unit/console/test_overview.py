@@ -6,7 +6,7 @@ from copy import deepcopy
 
 import pytest
 from sluice.services.demo.workspace import reserve_folder
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_console.screens.overview import FINDINGS_PER_PAGE, ROWS_PER_PAGE
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
 from sluice_operator.laptop.lock import hold_lock

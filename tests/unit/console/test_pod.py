@@ -7,15 +7,19 @@ from functools import partial
 import httpx
 import pytest
 from sluice.errors import InvalidInputError
-from sluice.services.access import Access
-from sluice.services.attestations import open_stored
-from sluice.services.cluster.installation import connect
-from sluice.services.cluster.pod_sessions import PodSessions
+from sluice.services.approvals.attestations import open_stored
 from sluice.services.features.inventory import ModelReader, Scope
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.namespace_finder import MAX_RECHECKS, RECHECK_SECONDS, NamespaceFinder
-from sluice.services.registry_access import open_registry
-from sluice.services.target import Backends
+from sluice.services.installation.access import Access
+from sluice.services.installation.cluster.installation import connect
+from sluice.services.installation.cluster.pod_sessions import PodSessions
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.namespace_finder import (
+    MAX_RECHECKS,
+    RECHECK_SECONDS,
+    NamespaceFinder,
+)
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Backends
 from sluice_components.predict.job import ModelChoice
 from sluice_console.problems import describe_error
 from sluice_console.settings import read_settings

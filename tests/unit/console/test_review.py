@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from sluice.services.installation.target import Target
 from sluice.services.review.labelling import Question, identify_row
 from sluice.services.review.queue import ReviewQueue
-from sluice.services.target import Target
 from sluice_console.labelling import serve_labelling
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, ReviewReason
 from sluice_ledger.records import Label

@@ -5,8 +5,8 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from sluice.services.installation.target import Target
 from sluice.services.rollout_page.offers import COMMANDS
-from sluice.services.target import Target
 from sluice_cli.main import app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from sluice.services.audit_trail import questions
-from sluice.services.notices import warn
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
 from sluice_console import slow_reads
 from sluice_console.screens import history, review
 from sluice_core.phase import Phase

@@ -5,8 +5,8 @@ import json
 import pytest
 import sluice
 from sluice.services.history.source import load_attempt
+from sluice.services.installation.target import Target
 from sluice.services.rollout_page.charts import find_unit
-from sluice.services.target import Target
 from sluice_cli.main import app
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.phase import Phase

@@ -9,8 +9,11 @@ import pandas as pd
 import pytest
 import yaml
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import Features, Project, Quality, Source
+from sluice_components.project.config import Project
+from sluice_components.project.features import Features
 from sluice_components.project.load import load_project
+from sluice_components.project.quality import Quality
+from sluice_components.project.source import Source
 from sluice_components.project.template import commented_template
 from sluice_components.validate.stage import validate
 from sluice_core.api.load import load, parse, parse_template

@@ -2,11 +2,24 @@ import re
 import subprocess
 import sys
 import tomllib
+from importlib.metadata import packages_distributions
+from itertools import chain
 
 import pytest
+from sluice_base.version import VERSION
 from support.house import OWN_LOCKS, ROOT, UNITS, files, version
+from support.imports import list_imports
 
 MACHINE_PATH = re.compile(r"(?<![\w.$}>])/(?:work|root|home)/\w|\bshared/")
+PROVIDERS = {
+    "botocore": ["boto3"],
+    "kfp_server_api": ["kfp"],
+    "pydantic_core": ["pydantic"],
+    "sluice": ["sluice-sdk"],
+}
+"""Modules whose package is pinned by, or named like, another one."""
+HOSTS = {"client": {"airflow", "prefect"}, "components": {"mlserver"}}
+"""Packages in whose environment a module of the unit runs."""
 
 
 def test_no_top_level_folder_is_a_package() -> None:
@@ -32,6 +45,33 @@ def test_each_unit_is_a_self_contained_package(unit: str) -> None:
     assert (ROOT / unit / "README.md").read_text().count("\n") > 10
 
 
+def normalize(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()
+
+
+@pytest.mark.slow
+def test_each_unit_declares_the_packages_that_it_imports() -> None:
+    installed, missing = packages_distributions() | PROVIDERS, {}
+    for unit in UNITS:
+        project = tomllib.loads((ROOT / unit / "pyproject.toml").read_text())["project"]
+        wanted = chain(project["dependencies"], *project.get("optional-dependencies", {}).values())
+        declared = {normalize(re.split(r"[^\w.-]", one)[0]) for one in (project["name"], *wanted)}
+        sources = (path for path in files() if path.is_relative_to(ROOT / unit / "src"))
+        modules = {name.partition(".")[0] for path in sources for name in list_imports(path)}
+        missing[unit] = {
+            name
+            for name in modules - sys.stdlib_module_names - HOSTS.get(unit, set())
+            if declared.isdisjoint(map(normalize, installed.get(name, [name])))
+        }
+    assert {unit: names for unit, names in missing.items() if names} == {}
+
+
+def test_the_base_imports_only_the_standard_library() -> None:
+    sources = (ROOT / "packages" / "base" / "src").rglob("*.py")
+    modules = {name.partition(".")[0] for path in sources for name in list_imports(path)}
+    assert modules - sys.stdlib_module_names == {"sluice_base"}
+
+
 def test_every_top_level_folder_is_documented() -> None:
     named = {path.relative_to(ROOT).parts[0] for path in files() if path.parent != ROOT}
     map_ = (ROOT / "CONTRIBUTING.md").read_text().partition("## Folders")[2]
@@ -42,6 +82,7 @@ def test_every_top_level_folder_is_documented() -> None:
 
 def test_all_units_have_the_workspace_version() -> None:
     paths = [ROOT / unit / "pyproject.toml" for unit in (*UNITS, "distribution")]
+    assert version() == VERSION
     versions = {tomllib.loads(path.read_text())["project"]["version"] for path in paths}
     assert versions == {version()}
 

@@ -1,7 +1,8 @@
 """Displayed text contains no passwords and no terminal control characters."""
 
 import pytest
-from sluice_core.text import escape_controls, hide_passwords, to_one_line, truncate_bytes
+from sluice_base.masking import hide_passwords
+from sluice_core.text import escape_controls, to_one_line, truncate_bytes
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,8 @@
 """Summarize the output of a failed step in one line."""
 
 import pytest
+from sluice_components.errors import ContractError
+from sluice_components.step_failure import report_permanent_failure
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.pod.failure_log import find_failure_in_log
 from support.messages import assert_message
@@ -20,6 +22,15 @@ def test_our_own_errors_are_reported_by_their_message_alone():
     lines = [*FRAMES, "    sluice_components.errors.TargetError: one class only", "    "]
     assert find_error_in_log(lines) == "one class only"
     assert find_failure_in_log(lines).code == "Target"
+
+
+def test_the_code_that_a_step_raised_survives_its_log(monkeypatch, capsys):
+    monkeypatch.setenv("_KFP_RUNTIME", "true")
+    with pytest.raises(ContractError), report_permanent_failure():
+        raise ContractError("80% of the rows", code="TooManyQuarantined")
+    raised = "    sluice_components.errors.ContractError: 80% of the rows"
+    failure = find_failure_in_log([*capsys.readouterr().err.splitlines(), *FRAMES, raised])
+    assert (failure.code, failure.cause_code) == ("Contract", "TooManyQuarantined")
 
 
 def test_a_message_of_several_lines_is_kept_whole():

@@ -3,7 +3,7 @@
 import pytest
 from sluice_components.environment import environment, source_digest
 from sluice_components.evaluation_report import FeatureChoice, FeatureSelection
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, Schema
 from sluice_pipelines.model_record import list_changes, list_other_features

@@ -5,8 +5,9 @@ from datetime import timedelta
 import pytest
 import yaml
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Project, Source
+from sluice_components.project.config import Project
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.source import Source
 from sluice_pipelines.kubernetes_config import config_map_keys, secret_keys
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.settings import (

@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 from pandas.testing import assert_frame_equal
 from sluice.errors import InvalidInputError
-from sluice.services.frames import to_frame
+from sluice.services.tables.frames import to_frame
 
 LARGE = 2**53 + 1
 CELLS = {

@@ -6,7 +6,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 import sluice
-from sluice.services.outcomes import build_labels
+from sluice.services.labels.outcomes import build_labels
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.review_rows import enqueue, review_row
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.filterwarnings("error::sluice.SluiceWarning")
 @pytest.fixture
 def ledger(tmp_path, monkeypatch):
     """Three predictions of 1, whose confidence is a tenth of the number in their ID."""
-    monkeypatch.setattr("sluice.services.outcomes.ARRIVAL_SECONDS", 0)
+    monkeypatch.setattr("sluice.services.labels.outcomes.ARRIVAL_SECONDS", 0)
     with SqliteLedger(tmp_path / "ledger.db") as opened:
         opened.declare_targets([Target(deployment="churn", revision="churn-a", classes=("0", "1"))])
         opened.append_predictions([answered(f"r{n}", confidence=n / 10) for n in range(3)])

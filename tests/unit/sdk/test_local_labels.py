@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 
 import httpx
 import pytest
-from sluice.services.local_labels import TOKEN_FILE, run_label_server
+from sluice.services.server.labels import TOKEN_FILE, run_label_server
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.api_types import CLOUD_EVENT
 from sluice_ledger.http_client import HttpLedger

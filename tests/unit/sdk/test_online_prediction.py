@@ -17,7 +17,7 @@ ROW = pd.DataFrame({"a": [1.0]})
 @pytest.fixture
 def client(tmp_path, monkeypatch):
     """A client whose router has no ready model server for the first two requests."""
-    monkeypatch.setattr("sluice.services.served_model.RETRIES", 0)
+    monkeypatch.setattr("sluice.services.serving.served_model.RETRIES", 0)
     statuses = iter([503, 503])
 
     @Request.application

@@ -7,8 +7,8 @@ from importlib.metadata import version
 import pandas as pd
 import pytest
 import sluice
-from sluice.services import python_wording
-from sluice.services.python_wording import reword
+from sluice.services.messages import python_wording
+from sluice.services.messages.python_wording import reword
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,10 @@ from functools import partial
 import pytest
 import sluice
 import yaml
-from sluice.services import notices, rollout_wait
-from sluice.services.model_registry import WorkspaceRegistry, tracking_uri
-from sluice.services.model_version import ModelVersion
+from sluice.services.installation.model_registry import WorkspaceRegistry, tracking_uri
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.messages import notices
+from sluice.services.rollouts import waiting as rollout_wait
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_core.api.load import load
 from sluice_core.phase import Phase

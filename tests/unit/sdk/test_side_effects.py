@@ -8,7 +8,11 @@ from contextlib import ExitStack
 from sluice._boundary import public
 from sluice._environment_defaults import DEFAULTS
 from sluice._options import warn_all
-from sluice.services.environment import PROXY_BYPASS, override_variables, read_user_variables
+from sluice.services.installation.environment import (
+    PROXY_BYPASS,
+    override_variables,
+    read_user_variables,
+)
 from sluice_components.model_source import prepare_mlflow
 from sluice_components.thread_warnings import ignore_warnings
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pandas as pd
 import pytest
 from sluice import SluiceWarning
-from sluice.services.table_file import Columns, read_rows
+from sluice.services.labels.table_file import Columns, read_rows
 from sluice_ledger.errors import LedgerError
 from support.data.workbooks import workbook
 from support.messages import assert_message, raises
@@ -178,6 +178,6 @@ def test_json_lines_can_have_a_single_record(tmp_path):
 
 @pytest.mark.parametrize("pack", [bytes, gzip.compress], ids=["plain", "gzip"])
 def test_a_file_above_the_size_limit_is_rejected(tmp_path, monkeypatch, pack):
-    monkeypatch.setattr("sluice.services.table_file.MAX_BYTES", 1 << 20)
+    monkeypatch.setattr("sluice.services.labels.table_file.MAX_BYTES", 1 << 20)
     with raises(LedgerError, "FileTooLarge", "1 MiB"):
         read(tmp_path, pack(b"request_id,label\n" + b"r1,1\n" * 300_000))

@@ -6,7 +6,7 @@ import os
 import psutil
 import pytest
 from sluice._tasks import run_request
-from sluice.services import rollout_task
+from sluice.services.deploy import task as rollout_task
 from sluice_client.tasks import Runner, TaskError
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -110,7 +110,7 @@ def test_a_timeout_and_a_stopped_installation_can_be_retried(laptop, runner, mon
     monkeypatch.setattr(rollout_task, "_REPORT_SECONDS", 0.01)
     rollout = runner.deploy(GOOD, name=NAME)
     assert not fail("RolloutTimeout", runner.wait, rollout, timeout=0.05).is_final
-    monkeypatch.setattr("sluice.services.rollout_wait.is_running", lambda _: False)
+    monkeypatch.setattr("sluice.services.rollouts.waiting.is_running", lambda _: False)
     assert not fail("NotRunning", runner.check, rollout).is_final
 
 

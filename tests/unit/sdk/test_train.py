@@ -9,7 +9,7 @@ import pytest
 import sluice
 from sklearn.datasets import load_breast_cancer
 from sluice._helper import SHARED
-from sluice.services.notices import Listener, listen
+from sluice.services.messages.notices import Listener, listen
 from sluice_pipelines.child_processes import find_descendants
 from support.eventually import eventually
 
@@ -77,7 +77,7 @@ def test_a_rejected_model_raises_and_has_no_version(first, client):
     with pytest.raises(sluice.TrainingError, match=r"roc_auc >= 0\.9999") as error:
         client.train(ROWS, target="Benign", config=strict)
 
-    assert error.value.code == "Acceptance"
+    assert (error.value.code, error.value.cause_code) == ("Acceptance", "AcceptanceFailed")
     newest = client.runs("benign").iloc[0]
     run = client.run(newest["run"])
     assert not newest["accepted"]

@@ -22,8 +22,8 @@ from typing import Any, NamedTuple
 from uuid import uuid4
 
 from console_process import read_cpu, run_console
-from sluice.services.cluster.installation import log_in
-from sluice.services.target import Target
+from sluice.services.installation.cluster.installation import log_in
+from sluice.services.installation.target import Target
 from sluice_kube.client import build_path
 from sluice_kube.error_response import RequestInfo
 from sluice_kube.interface import KubernetesApi

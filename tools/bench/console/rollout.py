@@ -19,13 +19,13 @@ from typing import Any
 
 import httpx
 from console_process import read_cpu, run_console
+from sluice_base.times import format_micro_timestamp
 from sluice_core.types import Observation
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_operator.controller import journal
 from sluice_operator.controller.reconcile_result import ReconcileResult, pending_writes
 from sluice_operator.controller.recorder import journal_page_object
 from sluice_operator.controller.restore import dump_checkpoint
-from sluice_operator.controller.status import format_time
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.queries import build_queries
@@ -94,7 +94,7 @@ def record(laptop: Any, polls: int) -> dict[str, Any]:
     shown, lines, last_line = run["status"], [], b""
     pages = [{key: shown[key] for key in ("journal", "journalSince", "journalUntil")}]
     for number, one in enumerate(simulate(laptop, polls), start=1):
-        at = format_time(one.seen.now)
+        at = format_micro_timestamp(one.seen.now)
         entry = encoder.line(one.spec, one.before, one.seen, one.after, at)
         shown["decisions"] += [decision for _, decision in pending_writes(one).decisions]
         if entry.begins:

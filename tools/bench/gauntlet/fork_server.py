@@ -13,7 +13,7 @@ _PRELOADED = (
     *("pandas", "pyarrow.parquet", "scipy.stats", "sklearn.compose", "sklearn.ensemble"),
     *(
         "sluice_cli.main",
-        "sluice.services.file_submission",
+        "sluice.services.labels.file_submission",
         "sluice_cli.rollouts",
         "sluice.services.training.summary",
     ),

@@ -27,7 +27,7 @@ from sluice_components.imported.request import ImportRequest
 from sluice_components.imported.stage import import_model
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_package.errors import PackageError
 from threadpoolctl import threadpool_limits
 

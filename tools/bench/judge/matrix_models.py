@@ -15,7 +15,7 @@ import sluice
 import yaml
 from record import FOLDER
 from sklearn.ensemble import HistGradientBoostingRegressor
-from sluice.services.default_policy import build_quality_gate
+from sluice.services.policy.default_policy import build_quality_gate
 from sluice_package.objective import read_objective
 
 SCRATCH = FOLDER / "matrix"

@@ -21,13 +21,13 @@ from sluice_components.evaluate.metrics import measure_all
 from sluice_components.evaluate.stability import check_constant, check_stability
 from sluice_components.evaluation_report import CheckResult, CheckState
 from sluice_components.holdout_predictions import Predictions, predict_holdout
-from sluice_components.project.config import (
+from sluice_components.project.checks import (
     BaselineCheck,
     FairnessCheck,
     LeakageCheck,
-    Metric,
     StabilityCheck,
 )
+from sluice_components.project.metrics import Metric
 
 ROWS = 600
 WEIGHTS = np.array([1.2, 0.8, 0.5, 0.2])

@@ -30,7 +30,7 @@ import numpy as np
 from sluice.services.erasure.ledger import split_subjects
 from sluice.services.erasure.procedure import erase
 from sluice.services.erasure.receipt import Erasure
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice_ledger.interface import Ledger
 from sluice_ledger.sqlite.store import SqliteLedger
 

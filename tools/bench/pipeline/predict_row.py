@@ -24,7 +24,8 @@ from sklearn.impute import SimpleImputer
 from sklearn.pipeline import Pipeline, make_pipeline
 from sklearn.preprocessing import OneHotEncoder, StandardScaler
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Estimator, Features
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.train.stage import train
 
 RESULT = Path(__file__).resolve().parents[3] / "build" / "bench" / "predict_row.json"

@@ -26,8 +26,9 @@ import yaml
 from changed_parameter import children_seconds
 from plain_model import fit_best, read_table
 from sklearn.metrics import get_scorer
-from sluice_components.project.config import Project, Task
+from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
+from sluice_components.project.target import Task
 from sluice_components.split.target import add_target
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -20,7 +20,8 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Estimator, Features
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.train.stage import train
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES

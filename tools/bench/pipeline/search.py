@@ -31,18 +31,12 @@ import pandas as pd
 from rich.console import Console
 from rich.table import Table
 from sluice_components.evaluate.champion import load_champion
-from sluice_components.project.config import (
-    AnyMetric,
-    Estimator,
-    Metric,
-    Project,
-    RegressionMetric,
-    SearchMethod,
-    Task,
-    TemporalSplit,
-    Tune,
-)
+from sluice_components.project.config import Project
+from sluice_components.project.estimator import Estimator, SearchMethod, Tune
 from sluice_components.project.load import load_project
+from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
+from sluice_components.project.split import TemporalSplit
+from sluice_components.project.target import Task
 from sluice_components.registry import folder_at
 from sluice_package.package import ModelPackage
 from sluice_pipelines.progress import show_progress

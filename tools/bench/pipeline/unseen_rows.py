@@ -23,13 +23,10 @@ from sluice_components.holdout_predictions import (
     class_texts,
 )
 from sluice_components.model_inputs import class_text, select_inputs, select_target
-from sluice_components.project.config import (
-    AnyMetric,
-    Project,
-    RegressionMetric,
-    Task,
-    TemporalSplit,
-)
+from sluice_components.project.config import Project
+from sluice_components.project.metrics import AnyMetric, RegressionMetric
+from sluice_components.project.split import TemporalSplit
+from sluice_components.project.target import Task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -30,8 +30,10 @@ from sluice_components.compile.probes import read_columns
 from sluice_components.dataset import read_frame
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.package.stage import build_contract
-from sluice_components.project.config import Estimator, Project, Task
+from sluice_components.project.config import Project
+from sluice_components.project.estimator import Estimator
 from sluice_components.project.load import load_project
+from sluice_components.project.target import Task
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train
 from sluice_components.validate.stage import validate_plain

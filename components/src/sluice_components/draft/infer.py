@@ -16,7 +16,8 @@ from sluice_components.draft.target import find_target
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import state_kind
-from sluice_components.project.config import Source, StatedObjective
+from sluice_components.project.source import Source
+from sluice_components.project.target import StatedObjective
 from sluice_components.table.format import FileType
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
 from sluice_components.table.read import choose_type
@@ -24,7 +25,7 @@ from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells
 
 
-def infer_project(  # noqa: PLR0913 - the last three are optional
+def infer_project(
     name: str,
     source: Source,
     base: Path | str,

@@ -12,7 +12,7 @@ from sluice_package.schema import ColumnType
 
 from sluice_components.credentials import strip_login
 from sluice_components.draft.owner import is_name
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.convert import convert_column
 from sluice_components.table.file import TableFile

@@ -19,7 +19,8 @@ from sluice_components.objective import (
     choose_detected_class,
     require_fit,
 )
-from sluice_components.project.config import StatedObjective, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.target import StatedObjective
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

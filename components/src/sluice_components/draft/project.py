@@ -23,12 +23,8 @@ from sluice_components.draft.yaml_text import list_source_keys, quote, write_com
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
-from sluice_components.project.config import (
-    AUTO,
-    DEFAULT_COVERAGE,
-    Source,
-    StatedObjective,
-)
+from sluice_components.project.source import Source
+from sluice_components.project.target import AUTO, DEFAULT_COVERAGE, StatedObjective
 from sluice_components.table.profile import ColumnProfile, TableProfile
 
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
@@ -62,7 +58,7 @@ class Draft:
     """None if the text was not drafted from a table."""
 
 
-def draft_project(  # noqa: PLR0913 - the last three are optional
+def draft_project(
     name: str,
     source: Source,
     profile: TableProfile,

@@ -4,7 +4,7 @@ import json
 import re
 from typing import Any, Final
 
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.format import MISSING_WORDS, FileType, TableFormat
 
 _PLAIN: Final = re.compile(r"[A-Za-z_][\w.%/()+ -]*(?<! )")

@@ -9,7 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
+
 from sluice_components.engine.protocol import Engine
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.table.file import TableFile

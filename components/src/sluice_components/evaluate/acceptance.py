@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from sluice_components.evaluation_report import RuleResult, format_value
-from sluice_components.project.config import Acceptance, Metric, RegressionMetric
+from sluice_components.project.checks import Acceptance
+from sluice_components.project.metrics import Metric, RegressionMetric
 
 _NO_PROBABILITIES: Final = "the model has no probabilities; choose another metric or estimator"
 _NO_RANKING: Final = (

@@ -25,12 +25,8 @@ from sluice_components.holdout_predictions import (
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.project.config import (
-    AnyMetric,
-    BaselineCheck,
-    Metric,
-    RegressionMetric,
-)
+from sluice_components.project.checks import BaselineCheck
+from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
 CONFIDENCE: Final = 0.95
 SQUARED: Final = (RegressionMetric.ROOT_MEAN_SQUARED_ERROR, RegressionMetric.R2)

@@ -44,7 +44,7 @@ from sluice_components.holdout_predictions import (
 )
 from sluice_components.model_inputs import class_text, select_inputs, select_truth
 from sluice_components.progress import report_progress
-from sluice_components.project.config import Champion, Rejection
+from sluice_components.project.checks import Champion, Rejection
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_hashes import find_seen_rows
 
@@ -240,7 +240,7 @@ def _advise(package: ChampionPackage, error: PackageError) -> str:
         return str(error)
     command = shlex.join(["sluice", "package", "repair", package.model])
     return (
-        f"{str(error).rpartition('; ')[0] or error}; to restore it, run `{command}` with the "
+        f"{error.problem}; to restore it, run `{command}` with the "
         "--workspace or --namespace of this training, if any"
     )
 

@@ -12,7 +12,7 @@ from sluice_components.evaluate.leakage_hints import check_leakage
 from sluice_components.evaluate.stability import check_constant, check_stability
 from sluice_components.evaluation_report import CheckResult, Importance
 from sluice_components.holdout_predictions import AnyPredictions
-from sluice_components.project.config import Checks
+from sluice_components.project.checks import Checks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from scipy.stats import norm
 from sluice_components.evaluate.slices import name_groups
 from sluice_components.evaluation_report import CheckResult, CheckState, format_value
 from sluice_components.holdout_predictions import AnyPredictions, RegressionPredictions
-from sluice_components.project.config import FairnessCheck
+from sluice_components.project.checks import FairnessCheck
 
 CONFIDENCE: Final = 0.95
 Groups = Mapping[str, "pd.Series[Any]"]

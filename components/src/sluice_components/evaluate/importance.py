@@ -20,7 +20,7 @@ from sluice_components.holdout_predictions import (
     predict_again,
     rank_again,
 )
-from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
+from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
 REPEATS: Final = 5
 """Shuffles of each feature."""
@@ -75,7 +75,7 @@ def draw_rows(rows: int, features: int, random: np.random.Generator) -> NDArray[
     return np.sort(random.choice(rows, size=size, replace=False))
 
 
-def _shuffled(  # noqa: PLR0913, PLR0917 - an extracted loop body
+def _shuffled(
     model: Any,
     inputs: pd.DataFrame,
     known: AnyPredictions,

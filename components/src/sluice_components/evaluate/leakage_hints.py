@@ -14,7 +14,8 @@ from sluice_components.evaluate.metrics import measure
 from sluice_components.evaluation_report import CheckResult, CheckState, Importance, format_value
 from sluice_components.filled_cells import find_only_class
 from sluice_components.holdout_predictions import AnyPredictions, Predictions, predict_again
-from sluice_components.project.config import AnyMetric, LeakageCheck, Metric
+from sluice_components.project.checks import LeakageCheck
+from sluice_components.project.metrics import AnyMetric, Metric
 
 _GOOD: Final = 0.8
 """One dominant feature is suspicious above this score, where 0 is random and 1 is perfect."""

@@ -20,7 +20,7 @@ from sluice_components.holdout_predictions import (
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
+from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
 Numbers = NDArray[np.float64]
 Tables = NDArray[Any]

@@ -28,7 +28,7 @@ from sluice_components.objective import (
     find_loss,
     measure_error_cap,
 )
-from sluice_components.project.config import StatedObjective
+from sluice_components.project.target import StatedObjective
 
 MIN_POSITIVES: Final = 5
 """On a hold-out with fewer, a useful model may flag no row by chance."""

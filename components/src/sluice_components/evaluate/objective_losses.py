@@ -17,7 +17,7 @@ from sluice_package.package import ModelPackage
 from sluice_components.evaluate.metrics import ROW_METRICS
 from sluice_components.evaluation_report import Loss, format_value
 from sluice_components.holdout_predictions import AnyPredictions, Predictions, RegressionPredictions
-from sluice_components.project.config import Metric
+from sluice_components.project.metrics import Metric
 
 STANDARD_ERRORS: Final = 2.576
 """Source: the normal distribution's 99.5th percentile."""

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy.stats import spearmanr
 
 from sluice_components.holdout_predictions import RegressionPredictions
-from sluice_components.project.config import RegressionMetric
+from sluice_components.project.metrics import RegressionMetric
 
 Numbers = NDArray[np.float64]
 

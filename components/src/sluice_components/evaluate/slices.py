@@ -17,7 +17,7 @@ from sluice_components.holdout_predictions import (
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.project.config import Metric, RegressionMetric
+from sluice_components.project.metrics import Metric, RegressionMetric
 from sluice_components.ranges import split_into_ranges
 
 MOST_GROUPS: Final = MAX_VALUES

@@ -14,7 +14,7 @@ from sluice_components.holdout_predictions import (
     RegressionPredictions,
     predict_again,
 )
-from sluice_components.project.config import StabilityCheck
+from sluice_components.project.checks import StabilityCheck
 
 _SAME: Final = 1e-9
 """The relative tolerance within which two predictions are equal."""

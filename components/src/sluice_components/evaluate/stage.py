@@ -71,7 +71,8 @@ from sluice_components.model_inputs import (
 )
 from sluice_components.parameter import unpack
 from sluice_components.personal import hide_groups
-from sluice_components.project.config import Acceptance, Champion, Checks, StatedObjective
+from sluice_components.project.checks import Acceptance, Champion, Checks
+from sluice_components.project.target import StatedObjective
 from sluice_components.registry import Reference, folder_at
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_sample import read_sample

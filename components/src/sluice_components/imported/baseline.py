@@ -36,7 +36,7 @@ from sluice_components.objective import (
     measure_error_cap,
 )
 from sluice_components.package.stage import hide_texts
-from sluice_components.project.config import StatedObjective
+from sluice_components.project.target import StatedObjective
 
 _REMEDY: Final = (
     "check that its scalers and encoders were saved with it in one pipeline, and check the order "

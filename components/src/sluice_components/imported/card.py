@@ -14,7 +14,7 @@ from sluice_components.markdown import escape_markdown, format_code, format_tabl
 from sluice_components.plural import format_count
 
 
-def build_card(  # noqa: PLR0913 - one argument for each part of the card
+def build_card(
     contract: Contract,
     lineage: Mapping[str, Any],
     metrics: Mapping[str, float],

@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+from sluice_base.masking import hide_passwords
+
 from sluice_components import registry
-from sluice_components.credentials import hide_passwords, strip_login
+from sluice_components.credentials import strip_login
 from sluice_components.imported.request import ModelImportError
 from sluice_components.model_source import REFERENCES, download
 from sluice_components.registry_address import TRACKING_URI, find_local_path, sqlite_file

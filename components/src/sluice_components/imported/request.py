@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from sluice_components.errors import ModelError
-from sluice_components.project.config import Source, StatedObjective
+from sluice_components.project.source import Source
+from sluice_components.project.target import StatedObjective
 
 
 class ModelImportError(ModelError):

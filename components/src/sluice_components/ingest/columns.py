@@ -13,7 +13,8 @@ from sluice_package.schema import Column, ColumnType
 from sluice_components.credentials import strip_login
 from sluice_components.dataset import find_dtype
 from sluice_components.ingest.source_file import join_address
-from sluice_components.project.config import UNREADABLE, Source
+from sluice_components.project.config import UNREADABLE
+from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_without_doubt
 from sluice_components.table.format import TableFormat
 

@@ -38,8 +38,9 @@ from sluice_components.ingest.views.coverage import require_matches
 from sluice_components.ingest.views.events import ARROW_TYPES, load_training_events
 from sluice_components.privacy.screen import SUBJECT, Screen
 from sluice_components.progress import report_progress
-from sluice_components.project.config import UNREADABLE, Join, Source, as_parameter
+from sluice_components.project.config import UNREADABLE, Join, as_parameter
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.source import Source
 from sluice_components.project.views import ViewJoin
 
 

@@ -67,20 +67,9 @@ def _use_folder(folder: str) -> Iterator[None]:
         _folder.reset(token)
 
 
-@contextmanager
-def share_snapshots(parent: Path) -> Iterator[None]:
-    """Keep snapshots, also for the processes that are started inside the block.
-
-    This changes the environment, so only one thread at a time may use it.
-    """
-    with keep_snapshots(parent):
-        is_inherited = _FOLDER in os.environ
-        os.environ[_FOLDER] = _find_folder()
-        try:
-            yield
-        finally:
-            if not is_inherited:
-                del os.environ[_FOLDER]
+def list_snapshot_variables() -> dict[str, str]:
+    """Return the variables with which a child process shares this thread's snapshots."""
+    return {_FOLDER: folder} if (folder := _find_folder()) else {}
 
 
 def open_snapshot(

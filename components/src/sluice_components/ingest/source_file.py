@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyarrow.fs import FileInfo, FileType
+from sluice_base.masking import hide_passwords
 
-from sluice_components.credentials import hide_passwords
 from sluice_components.errors import SourceError
 from sluice_components.ingest.folder_tree import FolderTree
 from sluice_components.ingest.samples import SAMPLE, open_sample

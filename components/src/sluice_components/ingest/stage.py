@@ -28,8 +28,9 @@ from sluice_components.ingest.source_kind import find_versions
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.privacy.screen import SUBJECT, Screen
-from sluice_components.project.config import UNREADABLE, Join, Source
+from sluice_components.project.config import UNREADABLE, Join
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.source import Source
 from sluice_components.project.views import NO_VIEWS, View, ViewJoin
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
@@ -87,7 +88,7 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
 
 
 @report_permanent_failure()
-def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
+def ingest_plain(
     base: str,
     source: Plain,
     joins: list[Plain],
@@ -142,7 +143,7 @@ def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:
 
 
 @keep_snapshots()
-def build_table(  # noqa: PLR0913 - the sections of a project, and its location
+def build_table(
     source: Source,
     joins: Sequence[Join],
     columns: Sequence[Column],

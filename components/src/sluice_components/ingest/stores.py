@@ -9,9 +9,10 @@ from typing import Any, ClassVar, Final
 from urllib.parse import urlsplit
 
 from pyarrow import fs
+from sluice_base.masking import hide_passwords
 from typing_extensions import override
 
-from sluice_components.credentials import find_secret, hide_passwords, read_secret_files
+from sluice_components.credentials import find_secret, read_secret_files
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.s3_connection import S3Connection
 from sluice_components.object_store import disable_extra_checksums, read_store_settings

@@ -47,7 +47,7 @@ class FillResult:
     error: ComponentError | FeatureError | None = None
 
 
-def fill_view(  # noqa: PLR0913 - half are keywords
+def fill_view(
     store: OnlineStore,
     view: OnlineView,
     at: int | None = None,
@@ -104,7 +104,7 @@ def fill_view(  # noqa: PLR0913 - half are keywords
 
 
 @contextmanager
-def open_topic_job(  # noqa: PLR0913 - all but two have defaults
+def open_topic_job(
     store: OnlineStore,
     view: OnlineView,
     replace_source: bool = False,
@@ -135,7 +135,7 @@ def open_topic_job(  # noqa: PLR0913 - all but two have defaults
         )
 
 
-def fill_views(  # noqa: PLR0913 - half are keywords
+def fill_views(
     store: OnlineStore,
     views: Iterable[OnlineView],
     at: int | None = None,

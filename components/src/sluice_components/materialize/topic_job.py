@@ -44,7 +44,7 @@ class TopicJob:
 
     _erased: ErasedKeys
 
-    def __init__(  # noqa: PLR0913 - the last four are keywords
+    def __init__(
         self,
         store: OnlineStore,
         view: OnlineView,

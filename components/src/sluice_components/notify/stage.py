@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import Any, Final
 from uuid import uuid4
 
+from sluice_base.times import format_micro_timestamp
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.login import own_namespace
@@ -103,7 +104,7 @@ def build_event(result: RunResult, namespace: str, now: datetime) -> Object:
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
         "metadata": {"name": f"{result.pipeline}.{uuid4().hex[:12]}", "namespace": namespace},
-        "eventTime": now.isoformat(timespec="microseconds").replace("+00:00", "Z"),
+        "eventTime": format_micro_timestamp(now),
         "action": "Train",
         "reason": _REASONS.get(result.state, "TrainingFailed"),
         "type": "Normal" if result.state == "SUCCEEDED" else "Warning",

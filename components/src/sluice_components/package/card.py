@@ -17,13 +17,9 @@ from sluice_components.evaluation_report import (
 )
 from sluice_components.markdown import escape_markdown, format_code
 from sluice_components.markdown import format_table as _table
-from sluice_components.project.config import (
-    GroupedSplit,
-    Project,
-    RandomSplit,
-    ServingMetric,
-    TemporalSplit,
-)
+from sluice_components.project.config import Project
+from sluice_components.project.metrics import ServingMetric
+from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.quarantine import format_reasons
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.row_sample import REFIT_SAMPLE_KEY, count_training_rows, read_sample

@@ -225,7 +225,7 @@ def select_profiled_columns(train: pd.DataFrame, contract: Contract) -> pd.DataF
 
 
 @report_permanent_failure()
-def package_plain(  # noqa: PLR0913 - the pipeline's arguments
+def package_plain(
     paths: Mapping[str, str],
     project: Plain,
     origin: Plain,

@@ -34,7 +34,7 @@ def fingerprint_privacy_plain(base: str, privacy: Plain) -> str:
 
 
 @report_permanent_failure()
-def ingest_private_plain(  # noqa: PLR0913 - the pipeline's arguments
+def ingest_private_plain(
     base: str,
     arguments: Plain,
     privacy: Plain,

@@ -16,7 +16,8 @@ from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.source_file import join_address
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
-from sluice_components.project.config import Join, Source
+from sluice_components.project.config import Join
+from sluice_components.project.source import Source
 from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import Converted, SettledFormat, convert_without_doubt
 from sluice_components.table.declared import find_declared, to_input

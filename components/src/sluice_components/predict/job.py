@@ -10,7 +10,7 @@ from sluice_package.summary import Summary
 
 from sluice_components.credentials import find_variables, strip_login
 from sluice_components.predict.errors import BatchError
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.project.spark import Spark
 
 LEDGER_URL: Final = "SLUICE_LEDGER_URL"

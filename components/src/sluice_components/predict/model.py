@@ -9,12 +9,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from sluice_base.masking import hide_passwords
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
 from sluice_package.package import ModelPackage
 
 from sluice_components import registry
-from sluice_components.credentials import hide_passwords
 from sluice_components.errors import RegistryUnavailableError
 from sluice_components.model_source import download
 from sluice_components.predict.clearance import check_clearance
@@ -124,8 +124,8 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
     found = find(client, named["name"], named["alias"] or named["number"])
     if found is None:
         raise UnknownModelError(
-            f"{uri}: the registry has no such version; `sluice runs` lists the versions in a "
-            "workspace",
+            f"{uri}: the registry has no such version",
+            hint="`sluice runs` lists the versions in a workspace",
             code="ModelVersionNotFound",
         )
     return found

@@ -13,8 +13,9 @@ from tempfile import NamedTemporaryFile
 from typing import Final
 
 import pyarrow as pa
+from sluice_base.masking import hide_passwords
 
-from sluice_components.credentials import hide_passwords, shows_secret
+from sluice_components.credentials import shows_secret
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import upload_file
 from sluice_components.predict.errors import OutputError

@@ -11,7 +11,9 @@ from sluice_package.schema import Column
 from sluice_package.views import PackagedViews
 
 from sluice_components.errors import SourceError
-from sluice_components.project.config import Join, Source, Target
+from sluice_components.project.config import Join
+from sluice_components.project.source import Source
+from sluice_components.project.target import Target
 from sluice_components.table.file import TableFile, read_head
 from sluice_components.table.format import FileType
 from sluice_components.table.layout import find_encoding

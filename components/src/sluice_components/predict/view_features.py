@@ -27,7 +27,7 @@ from sluice_components.predict.job import BatchJob
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.target import require_apart
 from sluice_components.predict.training_source import TrainingSource
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 
 _ROWS, _TIME = "batch_rows", "sluice:time"
 
@@ -104,7 +104,7 @@ def _read_keys(
     )
 
 
-def _select_keys(  # noqa: PLR0913, PLR0917 - the last two are those of `Pieces.map`
+def _select_keys(
     reader: InputReader,
     schema: pa.Schema,
     time: str | None,

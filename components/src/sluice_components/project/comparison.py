@@ -8,9 +8,9 @@ from datetime import datetime
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
+from sluice_base.errors import InvalidValueError
 from sluice_package.schema import ColumnType
 
-from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import to_naive_utc
 
 if TYPE_CHECKING:  # validating a project does not require pandas

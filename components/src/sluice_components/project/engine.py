@@ -3,8 +3,8 @@
 from typing import Final, Self
 
 from pydantic import Field, model_validator
+from sluice_base.errors import InvalidValueError
 
-from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ByteCount, Section
 from sluice_components.project.spark import Spark
 

@@ -1,6 +1,7 @@
 """Field types of the project file: durations, timestamps and names."""
 
 import re
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
 
@@ -14,16 +15,20 @@ from pydantic import (
     PlainSerializer,
 )
 from pydantic.json_schema import WithJsonSchema
+from sluice_base import durations
+from sluice_base.errors import InvalidValueError
 
-from sluice_components.errors import InvalidValueError
-
-_DURATION = re.compile(r"(?P<amount>\d+)(?P<unit>[smhdw])")
 _DATE = re.compile(r"\d{4}-\d{2}-\d{2}")
-_UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 _MOMENT_SCHEMA = {"type": "string", "examples": ["2013-01-31", "2013-01-31T18:00:00Z"]}
 _LABEL = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
 _LABEL_LENGTH = 45
-_DURATION_SCHEMA = {"type": "string", "pattern": r"^(\d+[smhdw])+$", "examples": ["0s", "12h"]}
+_DURATION_SCHEMA = {
+    "type": "string",
+    "pattern": r"^(\d+(\.\d+)?(ms|[smhdw]))+$",
+    "examples": ["0s", "12h"],
+}
+AS_PARAMETER = {"sluice": "parameter"}
+"""Serialization context that preserves numeric types in a Kubeflow parameter."""
 
 
 class Section(BaseModel):
@@ -40,22 +45,25 @@ class Section(BaseModel):
     )
 
 
+def is_unset(value: Sequence[object] | bool) -> bool:
+    """Return whether a field has no value, so that a serialized section can omit it."""
+    return not value
+
+
 def parse_duration(value: Any) -> Any:
     """Parse a string such as `90s`, `12h` or `1d12h` as a `timedelta`. Other types pass through.
 
     Raises:
-        ValueError: The string is not a sequence of numbers with units.
+        ValueError: The string is not a duration in whole seconds.
     """
     if not isinstance(value, str):
         return value
-    parts = list(_DURATION.finditer(value))
-    if not parts or "".join(part.group() for part in parts) != value:
+    duration = durations.parse_duration(value)
+    if duration.microseconds:
         raise InvalidValueError(
-            f"{value!r} is not a duration; use a value such as 90s, 12h or 7d",
-            code="InvalidDuration",
+            f"{value} is not a whole number of seconds", hint="round it", code="InvalidDuration"
         )
-    amounts = (timedelta(**{_UNITS[p["unit"]]: int(p["amount"])}) for p in parts)
-    return sum(amounts, timedelta())
+    return duration
 
 
 def format_duration(value: timedelta) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 from sluice_package.model_code import list_imports
 
 from sluice_components.problem import Problem
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 
 
 def read_function(features: Features, folder: Path) -> tuple[Features, list[Problem]]:

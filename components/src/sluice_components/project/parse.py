@@ -10,10 +10,10 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
+from sluice_base.errors import InvalidValueError
 from sluice_package.errors import ContractError
 
 from sluice_components.credentials import shows_secret
-from sluice_components.errors import InvalidValueError
 from sluice_components.problem import KeyPath, Problem
 from sluice_components.project.config import Project
 from sluice_components.project.example_values import format_example

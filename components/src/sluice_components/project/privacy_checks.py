@@ -6,13 +6,10 @@ from collections.abc import Iterator, Mapping
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.problem import KeyPath, Problem
-from sluice_components.project.config import (
-    Features,
-    GroupedSplit,
-    Quality,
-    Split,
-    Target,
-)
+from sluice_components.project.features import Features
+from sluice_components.project.quality import Quality
+from sluice_components.project.split import GroupedSplit, Split
+from sluice_components.project.target import Target
 from sluice_components.project.views import View
 
 Columns = tuple[Column, ...]
@@ -52,7 +49,7 @@ def check_replaced(columns: Columns, mask: Names, pseudonymize: Names) -> Found:
         seen.add(name)
 
 
-def check_replaced_inputs(  # noqa: PLR0913, PLR0917 - the sections that a model server sees
+def check_replaced_inputs(
     mask: Names,
     pseudonymize: Names,
     features: Features,

@@ -7,12 +7,12 @@ from enum import StrEnum
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, StrictInt, field_validator, model_validator
+from sluice_base.errors import InvalidValueError
 from sluice_topics.address import Topic, is_topic
 from sluice_topics.errors import TopicError
 from sluice_topics.settings import VARIABLES
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
-from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ByteCount, Moment, Section
 from sluice_components.table.format import FileType, TableFormat
 

@@ -5,9 +5,9 @@ from datetime import timedelta
 from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, BeforeValidator, Field
+from sluice_base.errors import InvalidValueError
 
 from sluice_components.credentials import find_variables, shows_secret
-from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import Duration, Section
 
 _ADDRESS: Final = re.compile(

@@ -9,53 +9,41 @@ from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any
 
+from sluice_base.errors import InvalidValueError
 from sluice_package.objective import (
     Goal,
 )
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.errors import InvalidValueError
 from sluice_components.problem import KeyPath, Problem
-from sluice_components.project.comparison import parse_comparison
-from sluice_components.project.config import (
-    PERCENTILES,
-    REASONS,
-    UNREADABLE,
+from sluice_components.project.checks import (
     Acceptance,
     BaselineCheck,
     Champion,
     Checks,
-    Estimator,
     FairnessCheck,
-    Features,
-    GroupedSplit,
-    Join,
-    Metric,
-    Quality,
-    RegressionMetric,
-    ServingMetric,
     ServingTest,
-    Split,
-    StatedObjective,
-    Target,
-    Task,
-    TemporalSplit,
-    Tune,
-    Window,
-    find_task,
 )
+from sluice_components.project.comparison import parse_comparison
+from sluice_components.project.config import REASONS, UNREADABLE, Join, Window
+from sluice_components.project.estimator import Estimator, Tune
 from sluice_components.project.estimator_class import (
     explain_absence,
     find_estimator_class,
     list_parameters,
     takes_any,
 )
+from sluice_components.project.features import Features
+from sluice_components.project.metrics import PERCENTILES, Metric, RegressionMetric, ServingMetric
 from sluice_components.project.privacy_checks import (
     check_replaced,
     check_replaced_inputs,
     check_replaced_rules,
     check_subject,
 )
+from sluice_components.project.quality import Quality
+from sluice_components.project.split import GroupedSplit, Split, TemporalSplit
+from sluice_components.project.target import StatedObjective, Target, Task, find_task
 from sluice_components.project.view_checks import check_view_leaks, check_view_names, check_views
 
 Sections = Mapping[str, Any]

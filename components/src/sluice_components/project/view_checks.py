@@ -9,8 +9,9 @@ from sluice_features.definition import Function
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.problem import KeyPath, Problem
-from sluice_components.project.config import Join, Target
+from sluice_components.project.config import Join
 from sluice_components.project.source import Source
+from sluice_components.project.target import Target
 from sluice_components.project.views import Filter, View, find_value_type
 
 Found = Iterator[Problem]

@@ -15,12 +15,12 @@ from pydantic import (
     TypeAdapter,
     model_validator,
 )
+from sluice_base.errors import InvalidValueError
 from sluice_features import definition
 from sluice_features.definition import Condition, Function, Value, ValueType, ViewSpec
 from sluice_package.schema import Column, ColumnType
 from sluice_topics.metadata import TIMESTAMP
 
-from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ColumnName, Duration, Section
 from sluice_components.project.source import Source
 

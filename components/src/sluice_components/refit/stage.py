@@ -14,8 +14,10 @@ from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.evaluation_report import FeatureSelection, TunedThreshold, unpack_report
 from sluice_components.model_file import dump_model
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Estimator, Features, as_parameter
+from sluice_components.project.config import as_parameter
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.reviewed_rows import REVIEWED_BY
 from sluice_components.split.plan import SplitPlan, parse_plan, select_window
 from sluice_components.split.sample import draw_sample

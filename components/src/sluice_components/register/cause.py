@@ -10,7 +10,8 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Final
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
+
 from sluice_components.register.mlflow_run import ACCEPTED_TAG, REFUSALS_TAG
 from sluice_components.registry import connect
 from sluice_components.row_use import ROWS_TAG

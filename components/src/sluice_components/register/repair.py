@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from uuid import uuid4
 
+from sluice_base.masking import hide_passwords
 from sluice_package.digest import MANIFEST, content_paths, sha256_of_file
 from sluice_package.errors import (
     DamagedManifestError,
@@ -29,7 +30,7 @@ from sluice_package.manifest import Manifest, read_manifest
 from sluice_package.package import ModelPackage
 from sluice_package.seal import finish_package
 
-from sluice_components.credentials import hide_passwords, strip_login
+from sluice_components.credentials import strip_login
 from sluice_components.errors import RegistrationError
 from sluice_components.model_source import open_store
 from sluice_components.registry import RegisteredVersion, connect, versions_with_digest
@@ -63,9 +64,7 @@ def advise_repair(version: RegisteredVersion, registry: str) -> Iterator[None]:
         # Without a registered digest, only an intact manifest identifies the files.
         if is_catalog(registry) or not (version.digest or error.code == "ContentMismatch"):
             raise
-        problem = str(error).rpartition("; ")[0] or str(error)
-        advice = format_repair_advice(version, registry)
-        raise type(error)(f"{problem}; {advice}", code=error.code) from error
+        raise error.with_hint(format_repair_advice(version, registry)) from error
 
 
 def format_repair_advice(version: RegisteredVersion, registry: str) -> str:

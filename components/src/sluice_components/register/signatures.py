@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from sluice_base.masking import hide_passwords
 from sluice_core.signing.errors import SigningError
 from sluice_core.signing.keys import PEM_START, SHORT_ID, PrivateKey
 from sluice_core.signing.package import parse_signature, sign_files
@@ -18,7 +19,7 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.digest import MANIFEST, sha256_of_file
 from sluice_package.package import ModelPackage
 
-from sluice_components.credentials import find_secret, hide_passwords
+from sluice_components.credentials import find_secret
 from sluice_components.errors import RegistrationError, SecretError
 from sluice_components.model_source import REFERENCES, open_store
 from sluice_components.registry import RegisteredVersion

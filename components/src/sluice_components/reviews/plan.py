@@ -3,8 +3,9 @@
 from pydantic import Field
 from sluice_package.schema import Column
 
-from sluice_components.project.config import Project, Reviewed, Task
+from sluice_components.project.config import Project, Reviewed
 from sluice_components.project.field_types import Section
+from sluice_components.project.target import Task
 
 
 class ReviewPlan(Section):

@@ -14,7 +14,7 @@ from sluice_package.predictor import Predictor
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import ServingTest
+from sluice_components.project.checks import ServingTest
 
 MAX_VALUES: Final = 1_000_000
 """Maximum number of values in all distinct requests together. A longer test repeats requests."""

@@ -15,7 +15,7 @@ import urllib3
 from urllib3.exceptions import HTTPError, ProtocolError, ReadTimeoutError
 
 from sluice_components.progress import report_progress
-from sluice_components.project.config import ServingTest
+from sluice_components.project.checks import ServingTest
 
 CONNECTIONS: Final = 64
 _PROGRESS_SECONDS: Final = 2

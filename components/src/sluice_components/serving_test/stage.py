@@ -19,8 +19,9 @@ from sluice_components.evaluation_report import RuleResult
 from sluice_components.model_inputs import EXAMPLE_ROWS, read_some_rows
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
-from sluice_components.project.config import PERCENTILES, Acceptance, ServingMetric, ServingTest
+from sluice_components.project.checks import Acceptance, ServingTest
 from sluice_components.project.field_types import Section
+from sluice_components.project.metrics import PERCENTILES, ServingMetric
 from sluice_components.serving_report import ServingReport
 from sluice_components.serving_test.cases import Case, build_cases
 from sluice_components.serving_test.features import locate_store, store_features

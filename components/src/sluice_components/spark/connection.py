@@ -9,7 +9,9 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
-from sluice_components.credentials import fill_variables, hide_passwords
+from sluice_base.masking import hide_passwords
+
+from sluice_components.credentials import fill_variables
 from sluice_components.project.spark import SparkSettings
 from sluice_components.spark.errors import SparkError, SparkUnavailableError
 
@@ -55,8 +57,8 @@ def connect(settings: SparkSettings) -> "RemoteSession":
     """
     if find_spec("pyspark") is None:
         raise SparkError(
-            "the Spark engine requires the package pyspark-client; install it with "
-            "`pip install 'sluice[spark]'`",
+            "the Spark engine requires the package pyspark-client; install Sluice with the extra "
+            "`spark`, as in `pip install 'sluice[spark] @ git+URL'`",
             code="MissingExtra",
         )
     warnings.filterwarnings("ignore", _NEEDLESS_WARNINGS)

@@ -19,7 +19,7 @@ from sluice_components.engine.protocol import Engine
 from sluice_components.errors import TargetError
 from sluice_components.owners import identify_owners
 from sluice_components.plural import format_count
-from sluice_components.project.config import GroupedSplit, RandomSplit, TemporalSplit
+from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.split.plan import SplitPlan
 from sluice_components.split.sample import allocate
 from sluice_components.split.strategies import refuse_small_class

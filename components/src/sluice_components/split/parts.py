@@ -24,8 +24,8 @@ from sluice_components.engine.protocol import Engine
 from sluice_components.errors import LeakageError
 from sluice_components.plural import format_count
 from sluice_components.progress import report_progress
-from sluice_components.project.config import GroupedSplit, TemporalSplit
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.split import GroupedSplit, TemporalSplit
 from sluice_components.split.draw import (
     draw_holdout,
     find_holdout_start,

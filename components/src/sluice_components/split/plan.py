@@ -9,7 +9,9 @@ from pydantic import TypeAdapter
 
 from sluice_components.errors import SourceError
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Split, Target, Task, Window
+from sluice_components.project.config import Window
+from sluice_components.project.split import Split
+from sluice_components.project.target import Target, Task
 
 Plain = dict[str, Any]
 

@@ -7,11 +7,7 @@ from typing import Any
 import pandas as pd
 
 from sluice_components.dataset import Dataset, TableSummary, read_frame, write_frame
-from sluice_components.project.config import (
-    GroupedSplit,
-    RandomSplit,
-    TemporalSplit,
-)
+from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.split.leakage import check_leakage
 from sluice_components.split.plan import (
     SplitPlan,

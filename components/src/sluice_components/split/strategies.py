@@ -13,7 +13,7 @@ from sklearn.model_selection import train_test_split
 from sluice_components.errors import LeakageError, TargetError
 from sluice_components.owners import identify_owners
 from sluice_components.plural import format_count
-from sluice_components.project.config import (
+from sluice_components.project.split import (
     GroupedSplit,
     RandomSplit,
     StratifiedSplit,

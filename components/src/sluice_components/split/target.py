@@ -8,7 +8,7 @@ from sluice_package.portable.problems import format_names
 
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
-from sluice_components.project.config import Target, Task
+from sluice_components.project.target import Target, Task
 
 
 def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:

@@ -5,8 +5,7 @@ from enum import StrEnum
 from typing import Annotated, Final, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
-
-from sluice_components.errors import InvalidValueError
+from sluice_base.errors import InvalidValueError
 
 MISSING_WORDS: Final = ("", "NA", "N/A", "NaN", "nan", "NULL", "null")
 """The default missing-value markers, used unless a source specifies others."""

@@ -23,7 +23,7 @@ from sklearn.preprocessing import (
 )
 
 from sluice_components.errors import TrainingError
-from sluice_components.project.config import Features, Scaling
+from sluice_components.project.features import Features, Scaling
 from sluice_components.word_patterns import choose_pair_pattern, choose_word_pattern
 
 _SCALERS: Final = {

@@ -5,7 +5,7 @@ from typing import Any
 from sklearn.utils import get_tags
 
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Estimator
+from sluice_components.project.estimator import Estimator
 from sluice_components.project.estimator_class import (
     explain_absence,
     find_estimator_class,

@@ -10,7 +10,7 @@ import pandas as pd
 
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import FeatureChoice, FeatureSelection
-from sluice_components.project.config import Features, OwnFunction
+from sluice_components.project.features import Features, OwnFunction
 from sluice_components.train.feature_use import Examples, judge_use
 from sluice_components.train.own_function import add_columns, build_own_step
 

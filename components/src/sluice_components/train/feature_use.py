@@ -20,7 +20,7 @@ from sklearn.model_selection import GroupKFold
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import FeatureChoice
 from sluice_components.plural import format_count
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 from sluice_components.train.columns import plan_columns
 from sluice_components.train.preprocessing import build_pipeline
 

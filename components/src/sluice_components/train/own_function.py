@@ -5,10 +5,11 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
+from sluice_base.errors import InvalidValueError
 from sluice_package.model_code import import_text, name_module
 
-from sluice_components.errors import InvalidValueError, TrainingError
-from sluice_components.project.config import Features, OwnFunction
+from sluice_components.errors import TrainingError
+from sluice_components.project.features import Features, OwnFunction
 from sluice_components.train.own_columns import find_line
 
 _STEP: Final = "own_columns"

@@ -16,7 +16,7 @@ from sklearn.pipeline import Pipeline
 from sklearn.preprocessing import OneHotEncoder, OrdinalEncoder
 from sklearn.utils import get_tags
 
-from sluice_components.project.config import Unseen
+from sluice_components.project.features import Unseen
 from sluice_components.train.columns import (
     ColumnPlan,
     Steps,

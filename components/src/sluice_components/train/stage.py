@@ -20,7 +20,9 @@ from sluice_components.model_file import dump_model
 from sluice_components.model_inputs import read_labelled_rows, select_inputs, select_truth
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Estimator, Features, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.columns import plan_columns

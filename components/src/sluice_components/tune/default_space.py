@@ -2,7 +2,8 @@
 
 from typing import Any, Final
 
-from sluice_components.project.config import Candidate, Estimator, Task, is_range
+from sluice_components.project.estimator import Candidate, Estimator, is_range
+from sluice_components.project.target import Task
 
 
 def _log_range(low: float, high: float) -> dict[str, Any]:

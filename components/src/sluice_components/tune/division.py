@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any, Final
 
-from sluice_components.project.config import SearchMethod, Tune
+from sluice_components.project.estimator import SearchMethod, Tune
 from sluice_components.tune.grid import count_grid
 
 ROUNDS: Final = 3

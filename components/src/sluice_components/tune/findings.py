@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.environment import digest_json
-from sluice_components.project.config import Estimator, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.estimator import Estimator
 from sluice_components.tune.trial import Scores
 
 Plain = dict[str, Any]

@@ -5,7 +5,7 @@ import math
 from collections.abc import Iterator
 from typing import Any, Final
 
-from sluice_components.project.config import Candidate, Estimator, Tune, is_range
+from sluice_components.project.estimator import Candidate, Estimator, Tune, is_range
 
 POINTS: Final = 5
 """Number of grid points in a range, including both bounds."""

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 import optuna
 from sluice_package.atomic_write import write_atomically
 
-from sluice_components.project.config import Estimator, SearchMethod, Tune, is_range
+from sluice_components.project.estimator import Estimator, SearchMethod, Tune, is_range
 from sluice_components.tune.findings import identify
 from sluice_components.tune.grid import fill, list_grid
 

@@ -21,7 +21,8 @@ from sluice_components.environment import digest_json, environment, source_diges
 from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import read_labelled_rows
 from sluice_components.progress import report_progress
-from sluice_components.project.config import Estimator, Tune, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.estimator import Estimator, Tune
 from sluice_components.registry import sqlite_file
 from sluice_components.tune.findings import Result, identify
 from sluice_components.tune.proposals import Proposals

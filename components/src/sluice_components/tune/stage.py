@@ -23,14 +23,10 @@ from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search, Trial, pack_report
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
-from sluice_components.project.config import (
-    Estimator,
-    Features,
-    Metric,
-    SearchMethod,
-    Tune,
-    as_parameter,
-)
+from sluice_components.project.config import as_parameter
+from sluice_components.project.estimator import Estimator, SearchMethod, Tune
+from sluice_components.project.features import Features
+from sluice_components.project.metrics import Metric
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.stage import drop_features, part_rows, train_plain
 from sluice_components.tune.division import Share

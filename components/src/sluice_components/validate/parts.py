@@ -24,8 +24,8 @@ from sluice_components.engine.parts import (
 )
 from sluice_components.engine.protocol import Engine
 from sluice_components.progress import report_progress
-from sluice_components.project.config import TableRules
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.quality import TableRules
 from sluice_components.table.origin import ORIGIN_KEY
 from sluice_components.validate.rows import CheckedRows, Findings, merge_findings
 from sluice_components.validate.table_rules import drop_violating_rows

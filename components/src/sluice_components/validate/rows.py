@@ -12,7 +12,8 @@ from sluice_package.schema import Schema
 from sluice_components.dataset import find_dtype
 from sluice_components.errors import ContractError
 from sluice_components.personal import HIDDEN, find_personal, hide_columns, mark_personal
-from sluice_components.project.config import REASONS, UNREADABLE, TableRules
+from sluice_components.project.config import REASONS, UNREADABLE
+from sluice_components.project.quality import TableRules
 from sluice_components.table.origin import read_origin
 from sluice_components.validate.pandera_schema import (
     MISSING,

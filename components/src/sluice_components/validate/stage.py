@@ -10,7 +10,7 @@ from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
-from sluice_components.project.config import TableRules
+from sluice_components.project.quality import TableRules
 from sluice_components.quarantine import format_reasons
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.convert import find_deciding_key
@@ -27,7 +27,7 @@ from sluice_components.validate.table_rules import TableFigure, find_repeated_ke
 Plain = dict[str, Any]
 
 
-def validate(  # noqa: PLR0913 - two output tables and three kinds of rules
+def validate(
     raw: Path,
     schema: Schema,
     *,
@@ -66,7 +66,7 @@ def validate(  # noqa: PLR0913 - two output tables and three kinds of rules
 
 
 @report_permanent_failure()
-def validate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
+def validate_plain(
     raw: str,
     schema: list[Plain],
     clean: str,

@@ -15,8 +15,8 @@ from sluice_package.schema import Schema
 
 from sluice_components.personal import HIDDEN, find_personal
 from sluice_components.project.comparison import parse_comparison
-from sluice_components.project.config import Frequency, TableRules, format_range
 from sluice_components.project.field_types import describe_duration
+from sluice_components.project.quality import Frequency, TableRules, format_range
 from sluice_components.validate.pandera_schema import RuleViolation
 
 Positions = NDArray[np.int64]

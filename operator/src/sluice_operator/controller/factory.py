@@ -10,10 +10,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import partial
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.v1alpha1 import BackendType, Spec
 from sluice_core.controller.leader_election import LeaderElector
 from sluice_core.controller.log import configure_logging
-from sluice_core.text import escape_controls, hide_passwords
+from sluice_core.text import escape_controls
 from sluice_core.types import Revision
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError

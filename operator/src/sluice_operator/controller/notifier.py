@@ -17,6 +17,7 @@ from http import HTTPStatus
 from prometheus_client import Counter, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
+from sluice_base.backoff import compute_backoff
 from sluice_core.api.status import NotificationStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.log import log_fields
@@ -284,7 +285,7 @@ class Notifier(Collector):
         self.notify(key)
         if not error:
             return None
-        wait = min(FIRST_RETRY_SECONDS * 2.0 ** min(failures - 1, 10), LONGEST_RETRY_SECONDS)
+        wait = compute_backoff(failures, first=FIRST_RETRY_SECONDS, longest=LONGEST_RETRY_SECONDS)
         return wait * jitter(f"{key}{failures}")
 
     @override

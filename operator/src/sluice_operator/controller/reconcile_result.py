@@ -6,6 +6,7 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
+from sluice_base.times import format_micro_timestamp
 from sluice_core.api.rolloutrun import MAX_ROWS
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Outcome, Phase
@@ -25,7 +26,7 @@ from sluice_operator.controller.state import (
     StallReason,
     persistent_part,
 )
-from sluice_operator.controller.status import StatusView, format_time
+from sluice_operator.controller.status import StatusView
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED, UNFOLLOWED
@@ -146,7 +147,11 @@ def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
     reasons = {OVERTURNED, RESTORED, UNFOLLOWED, *(("Accepted",) if is_accepted else ())}
     ended = {"phase": Phase.HEALTHY.value, "step": 0, "weight": 0, "mirror": 0}
     entries = (
-        {"at": format_time(one.at), "reason": one.reason, "message": format_message(one.message)}
+        {
+            "at": format_micro_timestamp(one.at),
+            "reason": one.reason,
+            "message": format_message(one.message),
+        }
         for one in result.decision.events
         if one.reason in reasons
     )
@@ -171,7 +176,7 @@ def journal_entry(state: DeploymentState, result: ReconcileResult) -> PendingWri
     if state.buffer.journal_length >= MOST_WAITING:
         state.buffer.drop_journal()
         state.encoder.reset()
-    at = format_time(result.seen.now)
+    at = format_micro_timestamp(result.seen.now)
     return PendingWrites(
         journal=[state.encoder.line(result.spec, result.before, result.seen, result.after, at)]
     )
@@ -182,7 +187,7 @@ def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
         "outcome": ended.outcome.value,
         "cause": format_message(ended.cause),
         "peakWeight": ended.peak_weight,
-        "endedAt": format_time(ended.ended_at),
+        "endedAt": format_micro_timestamp(ended.ended_at),
     }
     before, clearance = result.before, result.seen.clearance
     if clearance and ended.outcome is Outcome.PROMOTED and not before.going_back:
@@ -198,7 +203,7 @@ def decision_to_dict(result: ReconcileResult) -> Plain:
         events = tuple(one for one in events if one.reason in {OVERTURNED, RESTORED}) or events
     message = events[-1].message if events else after.message
     entry: Plain = {
-        "at": format_time(result.seen.now),
+        "at": format_micro_timestamp(result.seen.now),
         "reason": events[-1].reason if events else after.phase.value,
         "message": format_message(message),
         "phase": after.shown_phase,
@@ -289,7 +294,7 @@ def _build_action_result(events: Sequence[Event], at: datetime) -> Plain:
 
 
 def _result_to_dict(state: str, message: str, at: datetime) -> Plain:
-    return {"state": state, "message": format_message(message), "at": format_time(at)}
+    return {"state": state, "message": format_message(message), "at": format_micro_timestamp(at)}
 
 
 def orphaned_actions(state: DeploymentState, done: ReconcileResult) -> PendingWrites:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
+from sluice_base.backoff import compute_backoff
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.log import log_fields
 from sluice_core.controller.metadata import finalizer_patch, is_deleted
@@ -467,7 +468,7 @@ class Reconciler:
         state = self._states.get(key)
         failures = state.failures if state is not None else 5
         longest = self._intervals.longest_backoff_seconds
-        return min(FIRST_BACKOFF_SECONDS * 2.0 ** min(failures, 10), longest)
+        return compute_backoff(failures + 1, first=FIRST_BACKOFF_SECONDS, longest=longest)
 
     def _failed(self, key: Key) -> float:
         """Count a failed pass and return the seconds until the retry."""

@@ -13,9 +13,11 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import dropwhile, takewhile
 
+from sluice_base.masking import hide_passwords
+from sluice_base.times import format_micro_timestamp
 from sluice_core.api.status import RegistryStatus
 from sluice_core.controller.log import log_fields
-from sluice_core.text import escape_controls, hide_passwords, truncate_bytes
+from sluice_core.text import escape_controls, truncate_bytes
 from sluice_core.types import Event
 from sluice_kube.errors import (
     AlreadyExistsError,
@@ -396,7 +398,7 @@ def journal_page_object(run: Object, number: int) -> Plain:
 def event_object(body: Object, event: Event, identity: str) -> Plain:
     """Build an `events.k8s.io/v1` Event for the deployment, which `kubectl describe` shows."""
     metadata = body["metadata"]
-    moment = _micro(event.at)
+    moment = format_micro_timestamp(event.at)
     told = f"{metadata['uid']}{moment}{event.reason}{event.message}"
     digest = hashlib.sha256(told.encode()).hexdigest()
     return {
@@ -427,7 +429,3 @@ def event_object(body: Object, event: Event, identity: str) -> Plain:
 def _number(moment: datetime) -> int:
     """Return microseconds since 1970. The number of hex digits is constant until 2112."""
     return round(moment.timestamp() * 1_000_000)
-
-
-def _micro(moment: datetime) -> str:
-    return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")

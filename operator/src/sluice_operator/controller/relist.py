@@ -4,6 +4,7 @@ import logging
 import threading
 from dataclasses import dataclass, field
 
+from sluice_base.backoff import compute_backoff
 from sluice_kube.errors import ClusterError, retry_after
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import Kind
@@ -57,8 +58,10 @@ class Relister:
         except ClusterError as error:
             self._due[scope] = None
             _log.warning("Cannot list %s, will retry: %s", scope[0].plural, error)
-            wait = min(FIRST_RETRY_SECONDS * 2.0**self._failures, LONGEST_RETRY_SECONDS)
             self._failures += 1
+            wait = compute_backoff(
+                self._failures, first=FIRST_RETRY_SECONDS, longest=LONGEST_RETRY_SECONDS
+            )
             return max(retry_after(error), wait)
         self._failures = 0
         return 0.0

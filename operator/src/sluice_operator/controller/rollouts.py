@@ -104,7 +104,7 @@ class Rollouts:
             )
         return named
 
-    def ask(  # noqa: PLR0913 - the fields of the action
+    def ask(
         self,
         name: str,
         verb: ActionVerb,

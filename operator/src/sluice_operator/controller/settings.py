@@ -8,6 +8,7 @@ from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import Field, model_validator
+from sluice_base.masking import HIDDEN, hide_passwords
 from sluice_core.controller.settings import (
     FILE,
     MAY_HOLD_PASSWORDS,
@@ -17,7 +18,6 @@ from sluice_core.controller.settings import (
     StringList,
     read_settings,
 )
-from sluice_core.text import HIDDEN, hide_passwords
 
 from sluice_operator.controller.namesakes import Sharing
 from sluice_operator.evidence.prometheus.settings import PrometheusSettings, Url

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from sluice_base.times import format_micro_timestamp
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.controller.log import log_fields
@@ -25,7 +26,6 @@ from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller.governance_objects import GovernanceObjects
 from sluice_operator.controller.stage_claims import Standing, judge_attempt, list_standings
 from sluice_operator.controller.state import DeploymentState
-from sluice_operator.controller.status import format_time
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.revision import run_name
@@ -134,7 +134,7 @@ class StageSigner:
         attempt = standing.attempt
         run = self.cluster.get(ROLLOUT_RUN, namespace, run_name(name, attempt.number))
         shown = dict((run or {}).get("status") or {})
-        if run is None or shown.get("endedAt") != format_time(attempt.ended_at):
+        if run is None or shown.get("endedAt") != format_micro_timestamp(attempt.ended_at):
             return False
         findings = judge_attempt(standing, RunStatus.model_validate(shown))
         if findings is None:

@@ -3,10 +3,11 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import cached_property
 from typing import Any
 
+from sluice_base.times import format_micro_timestamp, format_timestamp
 from sluice_core.api.status import MAX_SHOWN_SEGMENTS, RegistryStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.phase import DEGRADED, Outcome, Phase
@@ -42,7 +43,6 @@ from sluice_operator.rollout.users import USERS_COUNTED
 
 SIGNIFICANT_DIGITS = 6
 _WORD = 128
-_TIME_FORMAT = "%Y-%m-%dT%H:%M:%S.%fZ"
 _FIGURE = re.compile(r"\d[\d.,]*")
 
 
@@ -205,7 +205,7 @@ def _code(text: str) -> Plain:
 
 
 def _optional(moment: datetime | None) -> str | None:
-    return format_time(moment) if moment else None
+    return format_micro_timestamp(moment) if moment else None
 
 
 def phase_shown(status: Status, serving: ServingStatus) -> str:
@@ -273,7 +273,10 @@ def _governance(status: Status, external: ExternalStatus) -> Plain | None:
     shown = external.governance.to_dict()
     if status.waiting is not None:
         revision = _named_revision(status.waiting.revision, external.registry)
-        shown["waiting"] = {"revision": revision, "since": format_time(status.waiting.since)}
+        shown["waiting"] = {
+            "revision": revision,
+            "since": format_micro_timestamp(status.waiting.since),
+        }
     return shown
 
 
@@ -337,7 +340,7 @@ def _pause(status: Status) -> Plain | None:
         return None
     return {
         "reason": status.pause.reason.value,
-        "since": format_time(status.pause.since),
+        "since": format_micro_timestamp(status.pause.since),
         "message": format_message(status.pause.message),
         "phase": status.phase.value,
         **_code(status.pause.message),
@@ -352,7 +355,7 @@ def _follow_up(status: Status) -> Plain | None:
         {
             "baseline": one.baseline,
             "attempt": one.attempt,
-            "until": format_time(one.until),
+            "until": format_micro_timestamp(one.until),
             "overturned": finding,
             "harmProven": one.harm_proven or None,
         }
@@ -365,7 +368,7 @@ def _preview(status: Status) -> Plain | None:
     return _without_none(
         {
             "stage": preview.stage.value,
-            "since": format_time(preview.since),
+            "since": format_micro_timestamp(preview.since),
             "testers": list(preview.testers) or None,
             "action": preview.action and preview.action.value,
         }
@@ -388,7 +391,7 @@ def _attempt(past: Attempt) -> Plain:
         "cause": format_message(past.cause),
         **_code(past.cause),
         "peakWeight": past.peak_weight,
-        "endedAt": format_time(past.ended_at),
+        "endedAt": format_micro_timestamp(past.ended_at),
         **({"losses": losses} if losses else {}),
     }
 
@@ -499,13 +502,8 @@ def _condition(
         "observedGeneration": generation,
         "lastTransitionTime": before["lastTransitionTime"]
         if same and before
-        else now.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        else format_timestamp(now),
     }
-
-
-def format_time(moment: datetime) -> str:
-    """Format a time as RFC 3339 in UTC, like Kubernetes' MicroTime."""
-    return moment.astimezone(UTC).strftime(_TIME_FORMAT)
 
 
 def parse_time(text: str) -> datetime:

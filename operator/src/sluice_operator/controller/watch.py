@@ -132,7 +132,7 @@ def kopf_settings() -> kopf.OperatorSettings:
     return settings
 
 
-async def watch(  # noqa: PLR0913 - the last one is optional
+async def watch(
     on_event: OnEvent,
     on_list: OnList,
     namespaces: Sequence[str],

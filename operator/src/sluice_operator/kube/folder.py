@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
+from sluice_base.times import format_timestamp
 from sluice_core.errors import DamagedError
 from sluice_kube.errors import (
     AlreadyExistsError,
@@ -47,7 +48,6 @@ from sluice_operator.kube.server_side_apply import (
     build_object,
     copy_as_json,
     format_name,
-    format_timestamp,
     is_same_spec,
     matches_selector,
     merge_fields,

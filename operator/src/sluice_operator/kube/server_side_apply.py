@@ -7,7 +7,6 @@ functions handle them. The fields that the manager applied, and so owns, use the
 """
 
 import json
-from datetime import datetime
 from typing import Any
 
 from sluice_kube.interface import Plain
@@ -139,8 +138,3 @@ def object_key(body: Object) -> tuple[str, str]:
 def format_name(kind: Kind, key: tuple[str, str]) -> str:
     """Return an object's kind and name for messages."""
     return f"{kind.kind} {'/'.join(filter(None, key))}"
-
-
-def format_timestamp(moment: datetime) -> str:
-    """Format a time as a Kubernetes timestamp."""
-    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")

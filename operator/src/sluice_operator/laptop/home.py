@@ -255,7 +255,7 @@ class Home:
         """
         return self.rollouts.status(name)
 
-    def ask(  # noqa: PLR0913 - the fields of the action
+    def ask(
         self,
         name: str,
         verb: ActionVerb,

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from multiprocessing.connection import wait
 from typing import Protocol
 
+from sluice_base.backoff import compute_backoff
 from sluice_core.local.cpu_usage import CpuActivity
 from sluice_core.local.process import Process
 
@@ -150,10 +151,9 @@ class ProgramState:
     @property
     def backoff_seconds(self) -> float:
         """The delay before the next start, which doubles with each crash up to a limit."""
-        if not self.crashes:
-            return 0
-        doublings = min(self.crashes - 1, 10)
-        return min(FIRST_BACKOFF_SECONDS * 2.0**doublings, MAX_BACKOFF_SECONDS)
+        return compute_backoff(
+            self.crashes, first=FIRST_BACKOFF_SECONDS, longest=MAX_BACKOFF_SECONDS
+        )
 
 
 class Supervisor:

@@ -8,8 +8,8 @@ from typing import Any
 from urllib.parse import quote
 
 import httpx
-from sluice_core.text import hide_passwords
-from sluice_ledger.network import find_proxy, format_proxy, load_authorities
+from sluice_base.masking import hide_passwords
+from sluice_base.network import find_proxy, format_proxy, load_authorities
 
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,

@@ -35,7 +35,7 @@ _QUALITY_ALPHA_WITH_SKEW = 0.0015
 """The two quality guardrails give up the alpha of the skew guardrail."""
 
 
-def add_builtin_gates(  # noqa: PLR0913 - one argument for each fact about the models
+def add_builtin_gates(
     spec: Spec,
     task: str,
     metrics: Collection[str],

@@ -9,6 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from sluice_base.times import parse_timestamp
 from sluice_kube.resources import (
     AUTOSCALER,
     SELDON_EXPERIMENT,
@@ -107,19 +108,10 @@ def _is_held(server: Object) -> bool:
 def _next_step(kind: Kind, body: Object, now: datetime) -> Removal | None:
     if is_terminating(body):
         return Removal(kind=kind, body=body, marked=True)
-    since = _parse_time(annotation(body, UNUSED_ANNOTATION))
+    since = parse_timestamp(annotation(body, UNUSED_ANNOTATION))
     if since is None or since > now:  # or the clock was set back
         return Removal(kind=kind, body=body, marked=False)
     return Removal(kind=kind, body=body, marked=True) if now - since >= DRAIN_TIME else None
-
-
-def _parse_time(text: str) -> datetime | None:
-    """Parse a timestamp. Return None if it is invalid, so that the object is marked again."""
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        return None
-    return moment if moment.tzinfo else None
 
 
 def _routed(seen: ObservedObjects) -> set[str]:

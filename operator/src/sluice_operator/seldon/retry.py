@@ -10,7 +10,6 @@ variable.
 """
 
 from collections.abc import Mapping, Sequence
-from datetime import datetime
 from typing import Any
 
 from sluice_core.types import DesiredTraffic, Revision
@@ -46,12 +45,3 @@ def order_parameters(
     first = parameters[0]["name"]
     turned = len(present) > 1 and present[-1]["name"] == first
     return list(reversed(parameters)) if turned != reload else list(parameters)
-
-
-def parse_time(text: str) -> datetime | None:
-    """Parse a timestamp with a time zone, or return None if it is missing or invalid."""
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        return None
-    return moment if moment.tzinfo else None

@@ -10,10 +10,10 @@ scheduler/pkg/envoy/resources, of Seldon Core 2.6.0.
 
 from datetime import datetime
 
+from sluice_base.times import parse_timestamp
 from sluice_kube.resources import Object, name_of
 
 from sluice_operator.seldon.observed import ObservedObjects
-from sluice_operator.seldon.retry import parse_time
 from sluice_operator.seldon.server_capacity import count_pods, find_unready_condition
 
 
@@ -34,4 +34,6 @@ def find_outage(server: Object, seen: ObservedObjects) -> datetime | None:
     """Return when a Server that has no ready Pod became unready, or None if it may have one."""
     condition = find_unready_condition(server)
     is_down = count_pods(server) == 1 or seen.count_ready_pods(name_of(server)) == 0
-    return parse_time(condition.get("lastTransitionTime", "")) if condition and is_down else None
+    return (
+        parse_timestamp(condition.get("lastTransitionTime", "")) if condition and is_down else None
+    )

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from sluice_base.times import parse_timestamp
 from sluice_core.api.v1alpha1 import Ingress
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Revision, Routes
@@ -19,12 +20,7 @@ from sluice_kube.resources import SELDON_DEPLOYMENT, VIRTUAL_SERVICE, Object, na
 
 from sluice_operator.seldon.objects import DesiredObject, annotation, is_terminating
 from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.retry import (
-    TRIED_ANNOTATION,
-    order_parameters,
-    parse_time,
-    retry_annotation,
-)
+from sluice_operator.seldon.retry import TRIED_ANNOTATION, order_parameters, retry_annotation
 from sluice_operator.seldon.secrets import choose_secret
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
@@ -131,7 +127,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
             failed[name] = str(status["description"])
         else:
             waiting[name] = str(status.get("description") or "no replica is available yet")
-    moments = {name: parse_time(annotation(body, TRIED_PREFIX + name)) for name in predictors}
+    moments = {name: parse_timestamp(annotation(body, TRIED_PREFIX + name)) for name in predictors}
     return Readiness(
         ready=frozenset(ready),
         failed=failed,

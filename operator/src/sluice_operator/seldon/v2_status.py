@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
+from sluice_base.times import parse_timestamp
 from sluice_core.types import Routes
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -21,7 +22,7 @@ from sluice_operator.seldon.objects import (
     is_terminating,
 )
 from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.retry import TRIED_ANNOTATION, parse_time
+from sluice_operator.seldon.retry import TRIED_ANNOTATION
 from sluice_operator.seldon.secrets import describe_misfit, describe_wait
 from sluice_operator.seldon.server_capacity import (
     describe_limit,
@@ -48,7 +49,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
     alone = {name_of(server): server for server in objects.get(SELDON_SERVER, ())}
     for body in objects.get(SELDON_MODEL, ()):
         condition = _condition(body)
-        if (again := parse_time(annotation(body, TRIED_ANNOTATION))) is not None:
+        if (again := parse_timestamp(annotation(body, TRIED_ANNOTATION))) is not None:
             tried_at[name_of(body)] = again
         said = ": ".join(filter(None, (condition.get("message"), condition.get("reason"))))
         if is_terminating(body) or not _is_rendered(body):
@@ -57,7 +58,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
             ready.append(name_of(body))
         elif condition.get("message") == FAILED_STATE:
             failed[name_of(body)] = said + describe_misfit(body["spec"], said)
-            if (since := parse_time(condition.get("lastTransitionTime", ""))) is not None:
+            if (since := parse_timestamp(condition.get("lastTransitionTime", ""))) is not None:
                 failed_at[name_of(body)] = since
         else:
             waiting[name_of(body)] = said or "Seldon has not reported its state yet"
@@ -111,7 +112,7 @@ def find_unreachable(
     found = {}
     for body in objects.get(SELDON_MODEL, ()) if outages else ():
         spec, condition = body.get("spec") or {}, _condition(body)
-        loaded = parse_time(condition.get("lastTransitionTime", ""))
+        loaded = parse_timestamp(condition.get("lastTransitionTime", ""))
         if loaded is None or condition.get("status") != "True":
             continue
         servers = find_fitting_servers(

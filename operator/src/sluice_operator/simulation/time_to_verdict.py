@@ -118,7 +118,7 @@ def check_feasibility(spec: Spec, users: Users, seed: int = 1) -> Iterator[StepF
         requests += duration.total_seconds() * _find_candidate_rate(place, users)
 
 
-def _check_step(  # noqa: PLR0913 - the position in the rollout takes three
+def _check_step(
     spec: Spec, number: int, place: TrafficShare, users: Users, seed: int, *, requests: float
 ) -> Iterator[StepFeasibility]:
     step, *rest = spec.strategy.plan[number:]
@@ -191,7 +191,7 @@ def uses_tally(gate: Gate) -> bool:
     return can_tally(gate) and (gate.metric in PAIRED_ONLY or gate.labels is not None)
 
 
-def estimate_time_to_verdict(  # noqa: PLR0913 - the last is optional
+def estimate_time_to_verdict(
     gate: Gate,
     place: TrafficShare,
     users: Users,

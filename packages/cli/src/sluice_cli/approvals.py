@@ -11,8 +11,8 @@ from rich.text import Text
 from sluice.services.approvals.decisions import Intent, check_digests, check_intent, record_decision
 from sluice.services.approvals.requests import list_requests, read_request
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult, format_time
-from sluice.services.target import DEFAULT_WORKSPACE, Target
-from sluice.services.text import to_one_line
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.text import to_one_line
 
 from sluice_cli.options import Output
 from sluice_cli.output import (

@@ -18,7 +18,7 @@ from sluice.services.audit_trail.results import (
     ServingHistory,
 )
 from sluice.services.audit_trail.trail import AuditSource
-from sluice.services.text import to_one_line
+from sluice.services.messages.text import to_one_line
 
 from sluice_cli.options import Output
 from sluice_cli.output import (

@@ -14,7 +14,7 @@ from rich.text import Text
 from sluice.services.demo.display import RolloutSeries
 from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
 from sluice.services.demo.scenario import ScenarioRollout
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.output import TitledPanel, console, print_heading, print_line
 from sluice_cli.rollout_view import render_rollout

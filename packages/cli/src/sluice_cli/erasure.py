@@ -10,7 +10,7 @@ from sluice.errors import InvalidInputError, SluiceError
 from sluice.services.erasure import procedure
 from sluice.services.erasure.receipt import Erasure, ErasureReceipt, ErasureStatus
 from sluice.services.erasure.subject_file import parse_subject_file
-from sluice.services.text import format_count
+from sluice.services.messages.text import format_count
 
 from sluice_cli.options import Output
 from sluice_cli.output import print_json, print_progress, print_text

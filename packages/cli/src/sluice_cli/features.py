@@ -8,9 +8,10 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 import typer
-from sluice.services.durations import format_seconds
 from sluice.services.features.results import FeatureValues, FeatureView
-from sluice.services.text import format_count
+from sluice.services.messages.durations import format_seconds
+from sluice.services.messages.text import format_count
+from sluice_base.times import format_timestamp
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, print_json, print_text, render_table
@@ -126,7 +127,7 @@ def _name(view: FeatureView) -> str:
 
 
 def _format_time(time: datetime | None) -> str:
-    return f"{time:%Y-%m-%dT%H:%M:%SZ}" if time else "-"
+    return format_timestamp(time) if time else "-"
 
 
 def _to_dict(view: FeatureView) -> dict[str, Any]:

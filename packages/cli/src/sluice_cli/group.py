@@ -5,7 +5,7 @@ from copy import copy
 from typing import Any
 
 import typer
-from sluice.services.notices import Listener, listen_to_process
+from sluice.services.messages.notices import Listener, listen_to_process
 from typer.core import TyperGroup
 
 TASKS = {
@@ -53,7 +53,7 @@ class Group(TyperGroup):
                 return super().invoke(ctx)
         except Exception as error:  # the base class of usage errors varies by Typer version
             if hasattr(error, "format_message"):
-                from sluice.services.text import hide_passwords
+                from sluice.services.messages.text import hide_passwords
 
                 vars(error)["message"] = hide_passwords(vars(error).get("message", ""))
             raise

@@ -14,7 +14,7 @@ from sluice.services.history.explain import (
     select_decisions,
 )
 from sluice.services.history.source import ReplayedAttempt, load_attempt
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
@@ -36,7 +36,7 @@ def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -
     print_line(f"replayed {len(record.replay)} {noun} of attempt {record.attempt}: {ALL_EQUAL}")
 
 
-def explain_attempt(  # noqa: PLR0913 - as many as the command has options
+def explain_attempt(
     target: Target,
     name: str,
     attempt: int,

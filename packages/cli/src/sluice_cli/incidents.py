@@ -2,6 +2,7 @@
 
 from rich.console import RenderableType
 from rich.text import Text
+from sluice.services.installation.target import Target
 from sluice.services.monitor.incidents import (
     Incident,
     get_incident,
@@ -16,7 +17,6 @@ from sluice.services.monitor.wording import (
     format_time,
     format_timeline,
 )
-from sluice.services.target import Target
 
 from sluice_cli.monitor import render_columns
 from sluice_cli.options import Output

@@ -6,6 +6,7 @@ import sys
 from typing import Annotated
 
 import typer
+from sluice_base.version import VERSION
 
 from sluice_cli.commands import (
     approvals,
@@ -56,9 +57,7 @@ app = typer.Typer(
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from sluice.services.version import read_version  # noqa: PLC0415 - slow to import
-
-        typer.echo(f"sluice {read_version()}")
+        typer.echo(f"sluice {VERSION}")
         raise typer.Exit
 
 
@@ -111,7 +110,7 @@ def main() -> None:
     except Exception as error:
         # slow to import
         from rich.markup import escape  # noqa: PLC0415
-        from sluice.services.error_messages import KNOWN_ERRORS, format_error  # noqa: PLC0415
+        from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error  # noqa: PLC0415
 
         from sluice_cli.output import err_console  # noqa: PLC0415
 

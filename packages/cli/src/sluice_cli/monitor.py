@@ -5,6 +5,8 @@ from pathlib import Path
 
 from rich.console import Group, RenderableType
 from rich.text import Text
+from sluice.services.installation.target import Target
+from sluice.services.messages.text import hide_passwords
 from sluice.services.monitor import wording
 from sluice.services.monitor.view import (
     OUTDATED,
@@ -14,8 +16,6 @@ from sluice.services.monitor.view import (
     read_views,
     watch_views,
 )
-from sluice.services.target import Target
-from sluice.services.text import hide_passwords
 
 from sluice_cli.options import Output
 from sluice_cli.output import (

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from sluice.services.target import HOME, Target
+from sluice.services.installation.target import HOME, Target
 
 
 class Output(StrEnum):
@@ -73,7 +73,7 @@ def read_target(context: typer.Context) -> Target:
 
 def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a deployment."""
-    from sluice.services.completion import complete_names
+    from sluice.services.rollouts.completion import complete_names
 
     return complete_names(read_target(context), incomplete)
 

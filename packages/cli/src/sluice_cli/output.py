@@ -21,7 +21,7 @@ from rich.panel import Panel
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
-from sluice.services.text import escape_controls, to_one_line
+from sluice.services.messages.text import escape_controls, to_one_line
 from typing_extensions import override
 
 UNWRAPPED_WIDTH: Final = 100_000

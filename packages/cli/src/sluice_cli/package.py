@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.markup import escape
+from sluice.services.installation.target import Target
 from sluice.services.packages.integrity import repair_package, verify_folder, verify_version
-from sluice.services.target import Target
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 if TYPE_CHECKING:
-    from sluice.services.registry_access import Registry
+    from sluice.services.installation.registry_access import Registry
 
 
 def verify_and_print(
@@ -21,15 +21,15 @@ def verify_and_print(
 ) -> bool:
     """Return whether a package folder or a version is intact, and signed with the key if given."""
     if model.startswith("models:"):
-        from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
         with open_registry(target, workspace) as registry:
             shown, (found, advice) = model, verify_version(model, registry)
     else:
         shown, found, advice = str(Path(model)), verify_folder(model), ""
     if key is not None and found.difference is None:
+        from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
         from sluice.services.packages import signing  # noqa: PLC0415 - slow to import
-        from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
         with open_registry(target, workspace) as registry:
             problem = signing.find_signature_problem(model, registry, found.digest, key)

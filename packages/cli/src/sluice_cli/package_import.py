@@ -5,8 +5,8 @@ from contextlib import redirect_stdout
 from typing import Any
 
 import typer
+from sluice.services.messages.usage import UsageError
 from sluice.services.packages.importing import NAMED_TWICE, ImportSettings, import_package
-from sluice.services.usage import UsageError
 
 from sluice_cli.options import Output, parse_pairs
 from sluice_cli.output import console, err_console, print_json, print_warning

@@ -3,7 +3,7 @@
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.plan import Plan, format_strategy, list_notes, list_warnings
+from sluice.services.policy.plan import Plan, format_strategy, list_notes, list_warnings
 
 from sluice_cli.options import Output
 from sluice_cli.output import TitledPanel, console, print_json

@@ -9,6 +9,8 @@ from typing import Final
 import typer
 from rich.markup import escape
 from rich.progress import BarColumn, Progress, TimeElapsedColumn
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.text import format_count
 from sluice.services.monitor.wording import STATES_BY_REASON
 from sluice.services.predict.local import (
     OnRows,
@@ -19,8 +21,6 @@ from sluice.services.predict.local import (
 )
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
-from sluice.services.target import Target, format_hint
-from sluice.services.text import format_count
 
 from sluice_cli.monitor import render_columns
 from sluice_cli.options import parse_pairs

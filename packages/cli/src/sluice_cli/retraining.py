@@ -6,10 +6,10 @@ from typing import Any
 import typer
 from rich.table import Table
 from rich.text import Text
+from sluice.services.installation.target import Target
 from sluice.services.monitor import retraining
 from sluice.services.monitor.retraining import Run
-from sluice.services.rollout_actions import ANSWER_SECONDS
-from sluice.services.target import Target
+from sluice.services.rollouts.actions import ANSWER_SECONDS
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_warning

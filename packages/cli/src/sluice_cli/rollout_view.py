@@ -6,7 +6,7 @@ from typing import Any
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.rollout_view import (
+from sluice.services.rollouts.view import (
     ROLES,
     SHARE_METRICS,
     RolloutView,

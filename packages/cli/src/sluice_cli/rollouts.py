@@ -7,9 +7,9 @@ from rich.live import Live
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
-from sluice.services.rollout_actions import ActionResult
-from sluice.services.rollout_view import RolloutView, describe_overturned, name_models
-from sluice.services.rollouts import (
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.actions import ActionResult
+from sluice.services.rollouts.status import (
     Snapshot,
     is_over,
     list_views,
@@ -17,7 +17,7 @@ from sluice.services.rollouts import (
     read_snapshot,
     watch_rollout,
 )
-from sluice.services.target import Target
+from sluice.services.rollouts.view import RolloutView, describe_overturned, name_models
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning

@@ -8,8 +8,10 @@ import typer
 from rich.markup import escape
 from rich.table import Table
 from sluice.errors import SluiceError
-from sluice.services.registry_access import Registry
-from sluice.services.runs import (
+from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.text import format_count
+from sluice.services.training.runs import (
     SHORT_ID,
     TrainingRun,
     TrialRun,
@@ -20,8 +22,6 @@ from sluice.services.runs import (
     read_trials,
     run_to_dict,
 )
-from sluice.services.target import Target, format_hint
-from sluice.services.text import format_count
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, print_json

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output
 from sluice_cli.output import print_json, print_text
 
 if TYPE_CHECKING:
-    from sluice.services.keys import SigningKey
+    from sluice.services.packages.keys import SigningKey
     from sluice.services.stages.promotion import Promotion
 
 

@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from sluice.services.notices import Listener, listen_to_process
-from sluice.services.python_wording import reword
+from sluice.services.messages.notices import Listener, listen_to_process
+from sluice.services.messages.python_wording import reword
 
 _SENDING: Final = threading.Lock()
 _STOP_SECONDS: Final = 15.0

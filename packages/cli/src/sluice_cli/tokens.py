@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from rich.table import Table
-from sluice.services.tokens import NewToken, TokenRecord
+from sluice.services.serving.tokens import NewToken, TokenRecord
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, print_json, print_line, print_progress, print_warning

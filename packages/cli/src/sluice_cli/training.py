@@ -8,7 +8,7 @@ from typing import Any
 
 from rich.console import Console
 from rich.text import Text
-from sluice.services.notices import listen
+from sluice.services.messages.notices import listen
 from sluice.services.training.local import ModuleRunner, show_progress, train_locally
 
 from sluice_cli.group import TERMINAL

@@ -7,10 +7,10 @@ import sys
 from typing import Final
 
 import uvicorn
-from sluice.services.cluster.pod_sessions import PodSessions
-from sluice.services.error_messages import KNOWN_ERRORS, format_error
-from sluice.services.registry_access import find_user_registry
-from sluice.services.target import Backends
+from sluice.services.installation.cluster.pod_sessions import PodSessions
+from sluice.services.installation.registry_access import find_user_registry
+from sluice.services.installation.target import Backends
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 

@@ -7,9 +7,9 @@ import time
 from http import HTTPStatus
 from typing import Final
 
-from sluice.services.access import Access, is_login_rejected
-from sluice.services.cluster.pod_sessions import PodSessions
-from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.installation.access import Access, is_login_rejected
+from sluice.services.installation.cluster.pod_sessions import PodSessions
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 from starlette.requests import Request
 from typing_extensions import override
 

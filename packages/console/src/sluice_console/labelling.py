@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from threading import Lock
 
 from fastapi import APIRouter
+from sluice.services.installation.target import Target
 from sluice.services.review.queue import ReviewQueue
-from sluice.services.target import Target
 
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin

@@ -6,8 +6,8 @@ import secrets
 from http import HTTPStatus
 from typing import Final, Protocol
 
-from sluice.services.access import Access
-from sluice.services.target import Target
+from sluice.services.installation.access import Access
+from sluice.services.installation.target import Target
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 

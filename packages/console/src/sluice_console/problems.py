@@ -7,9 +7,9 @@ from threading import BoundedSemaphore
 from typing import Final, Literal, TypeVar, get_args
 
 from sluice import errors
-from sluice.services.access import is_api_server_down, is_login_rejected
-from sluice.services.error_classes import choose_error_class
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.installation.access import is_api_server_down, is_login_rejected
+from sluice.services.messages.error_classes import choose_error_class
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 
 Result = TypeVar("Result")
 Backend = Literal["ledger", "model registry", "online store"]

@@ -10,8 +10,8 @@ from typing import Final
 
 import uvicorn
 from sluice.errors import InvalidInputError
-from sluice.services.access import share_login
-from sluice.services.target import Target
+from sluice.services.installation.access import share_login
+from sluice.services.installation.target import Target
 from starlette.types import ASGIApp
 
 from sluice_console.app import create_app

@@ -10,7 +10,7 @@ from http import HTTPStatus
 from threading import Lock, Thread
 from typing import Any, Final
 
-from sluice.services.notices import Listener, listen, warn
+from sluice.services.messages.notices import Listener, listen, warn
 
 from sluice_console.problems import Backend, Problem, Result, try_backend
 

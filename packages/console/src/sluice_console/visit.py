@@ -8,8 +8,8 @@ from typing import Annotated, Any, Final, Literal
 from urllib.parse import parse_qsl, quote, unquote
 
 from fastapi import Depends, Request
-from sluice.services.access import Access, Right
-from sluice.services.target import Target
+from sluice.services.installation.access import Access, Right
+from sluice.services.installation.target import Target
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import RedirectResponse, Response
 

@@ -38,14 +38,6 @@ class Problem:
         return replace(self, message=prefix + self.message.replace("\n", f"\n{prefix}"))
 
 
-class InvalidValueError(ValueError):
-    """A field or setting has an invalid value. Validators raise it for pydantic to collect."""
-
-    def __init__(self, *args: object, code: str = "InvalidValue") -> None:
-        super().__init__(*args)
-        self.code = code
-
-
 class SpecError(SluiceError):
     """The object is invalid. The message names the field and a remedy."""
 

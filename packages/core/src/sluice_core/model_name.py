@@ -2,7 +2,9 @@
 
 import re
 
-from sluice_core.text import hide_passwords, to_one_line
+from sluice_base.masking import hide_passwords
+
+from sluice_core.text import to_one_line
 from sluice_core.types import REGISTRY_PREFIX
 
 MAX_LENGTH = 64

@@ -1,12 +1,11 @@
-"""Prepare text for display: hide passwords, escape control characters and format values."""
+"""Prepare text for display: escape control characters and format values."""
 
 import logging
 import unicodedata
 from datetime import UTC, datetime
 from typing import Any
 
-from sluice_kube.address_secrets import HIDDEN as HIDDEN  # noqa: PLC0414 - re-export
-from sluice_kube.address_secrets import hide_logins, hide_parameters
+from sluice_base.masking import hide_passwords
 from typing_extensions import override
 
 LONGEST_MESSAGE = 1024
@@ -14,11 +13,6 @@ LONGEST_MESSAGE = 1024
 _CONTROL_CATEGORIES = frozenset({"Cc", "Cf", "Zl", "Zp", "Cs"})
 """Unicode categories that move the cursor, change the text direction or start a line."""
 _LAYOUT = "\n\t"
-
-
-def hide_passwords(text: str) -> str:
-    """Return the text with the credentials in its addresses and connection strings hidden."""
-    return hide_parameters(hide_logins(text), any_value="://" in text)
 
 
 def escape_controls(text: str, keep: str = _LAYOUT) -> str:

@@ -363,7 +363,7 @@ class KubernetesClient:
         answer = self._send("POST", request, _with_type_meta(SUBJECT_REVIEW, {}))
         return str(answer["status"]["userInfo"]["username"])
 
-    def request(  # noqa: PLR0913 - the options are keyword-only
+    def request(
         self,
         method: str,
         path: str,
@@ -440,7 +440,7 @@ class KubernetesClient:
         manager = {"fieldManager": self._options.field_manager}
         return self._send(method, request, body, {**manager, **query})
 
-    def _send(  # noqa: PLR0913 - passes on the options of `request`
+    def _send(
         self,
         method: str,
         request: RequestInfo,

@@ -15,17 +15,14 @@ SluiceError
          └─ InvalidError            the object is invalid; the message names the field
 """
 
+from sluice_base.errors import CodedError
 
-class SluiceError(Exception):
+
+class SluiceError(CodedError):
     """Base class of the errors that this package and the operator raise deliberately."""
 
     revision: str = ""
     """The name of the revision that this error prevents from being served, if any."""
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class KubeconfigError(SluiceError, ValueError):

@@ -9,14 +9,11 @@ LedgerError
 
 from dataclasses import dataclass
 
+from sluice_base.errors import CodedError
 
-class LedgerError(Exception):
+
+class LedgerError(CodedError):
     """Base class of ledger errors."""
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class SpoolError(LedgerError):

@@ -22,6 +22,7 @@ from urllib.parse import parse_qsl
 import httpx
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_json
+from sluice_base.network import CA_FILE, find_proxy, format_proxy, load_authorities
 from typing_extensions import override
 
 from sluice_ledger import api_types
@@ -40,7 +41,6 @@ from sluice_ledger.http_audit import HttpAuditLog
 from sluice_ledger.http_erasure import HttpErasure
 from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
-from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.queries import QUERIES, CohortSegmentsQuery, PairedSegmentsQuery, Query, Result
 from sluice_ledger.records import (

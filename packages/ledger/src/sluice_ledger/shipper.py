@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
+from sluice_base.backoff import compute_backoff
+
 from sluice_ledger.blocks import BlockLedger, count_rows
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
@@ -50,8 +52,7 @@ def backoff_seconds(failures_in_a_row: int, asked_seconds: float = 0.0) -> float
     """
     if failures_in_a_row == 0:
         return POLL_SECONDS
-    doublings = min(failures_in_a_row - 1, 10)
-    wait = min(FIRST_WAIT_SECONDS * 2.0**doublings, MAX_WAIT_SECONDS)
+    wait = compute_backoff(failures_in_a_row, first=FIRST_WAIT_SECONDS, longest=MAX_WAIT_SECONDS)
     return max(wait, min(asked_seconds, MAX_ASKED_SECONDS))
 
 

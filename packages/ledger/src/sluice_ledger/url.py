@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+from sluice_base.masking import hide_passwords
+
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -50,7 +52,7 @@ def _open_backend(url: str) -> Ledger:
     path = find_sqlite_file(url)
     if path is None:
         raise LedgerError(
-            f"invalid ledger URL {_hide_password(url)!r}: expected sqlite:///PATH,"
+            f"invalid ledger URL {hide_passwords(url)!r}: expected sqlite:///PATH,"
             " http://HOST:PORT or postgresql+psycopg://USER@HOST/DATABASE, for example"
             " sqlite:///ledger.db, or sqlite:////srv/sluice/ledger.db for an absolute path",
             code="InvalidLedgerUrl",
@@ -76,13 +78,7 @@ def _open_postgres(url: str) -> Ledger:
 
 def _missing_extra(extra: str, missing: ModuleNotFoundError) -> LedgerError:
     return LedgerError(
-        f"this ledger URL requires the package {missing.name}, which is not installed; install"
-        f" sluice-ledger[{extra}]",
+        f"this ledger URL requires the package {missing.name}, which is not installed; reinstall"
+        f" sluice-ledger from Sluice's repository with the extra `{extra}`",
         code="MissingLibrary",
     )
-
-
-def _hide_password(url: str) -> str:
-    """Return the URL with any credentials masked."""
-    scheme, found, rest = url.partition("://")
-    return f"{scheme}{found}…@{rest.rpartition('@')[2]}" if "@" in rest else url

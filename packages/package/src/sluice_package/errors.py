@@ -10,14 +10,11 @@ PackageError
 └─ ProfileError             values cannot be profiled, or two profiles are incompatible
 """
 
+from sluice_base.errors import CodedError
 
-class PackageError(Exception):
+
+class PackageError(CodedError):
     """Base class of package errors. The message states what failed, where, and how to fix it."""
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class NotAPackageError(PackageError):

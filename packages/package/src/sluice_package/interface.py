@@ -22,7 +22,7 @@ MAX_VALUES: Final = 200
 _RULES: Final = {"name", "type", "nullable", "minimum", "maximum", "categories", "personal"}
 
 
-def describe_interface(  # noqa: PLR0913 - one argument for each part of the interface
+def describe_interface(
     contract: Contract,
     profile: Profile | None,
     outputs: Mapping[str, str] | None = None,

@@ -70,8 +70,8 @@ def _load_json_object(path: Path) -> dict[str, object]:
         document = json.loads(path.read_bytes())
     except (FileNotFoundError, NotADirectoryError) as error:
         raise NotAPackageError(
-            f"{path.parent}: not a model package, because {MANIFEST} is missing; specify the"
-            " directory of a package"
+            f"{path.parent}: not a model package, because {MANIFEST} is missing",
+            hint="specify the directory of a package",
         ) from error
     except (OSError, ValueError, RecursionError) as error:
         raise _damaged_error(path, str(error)) from error
@@ -101,5 +101,5 @@ def _check_path(path: str) -> None:
 
 def _damaged_error(path: Path, problem: str) -> DamagedManifestError:
     return DamagedManifestError(
-        f"{path}: the manifest is corrupt ({problem}); download or build the package again"
+        f"{path}: the manifest is corrupt ({problem})", hint="download or build the package again"
     )

@@ -44,16 +44,19 @@ class ModelPackage:
         root = Path(folder)
         manifest = read_manifest(root)
         if expect_digest is not None and manifest.digest != expect_digest:
+            other = f"the package has digest {manifest.digest}, but {expect_digest} was expected"
             raise DifferentContentError(
-                f"{root}: the package has digest {manifest.digest}, but {expect_digest} was"
-                " expected; correct the expected digest, or use the package that has it",
+                f"{root}: {other}",
+                params={"difference": other},
+                hint="correct the expected digest, or use the package that has it",
                 code="DigestMismatch",
             )
         difference = find_first_difference(root, manifest.files)
         if difference is not None:
             raise DifferentContentError(
-                f"{root}: {difference}; the package is corrupt or was modified, so download or"
-                " build it again",
+                f"{root}: {difference}",
+                params={"difference": difference},
+                hint="the package is corrupt or was modified, so download or build it again",
                 code="ContentMismatch",
             )
         return cls(folder=root, manifest=manifest)
@@ -77,13 +80,15 @@ class ModelPackage:
         expected = self.manifest.files.get(path)
         if expected is None:
             raise DifferentContentError(
-                f"{self.folder}: the package does not contain {path}; build it again",
+                f"{self.folder}: the package does not contain {path}",
+                hint="build it again",
                 code="FileNotInPackage",
             )
         content = (self.folder / path).read_bytes()
         if hashlib.sha256(content).hexdigest() != expected:
             raise DifferentContentError(
-                f"{self.folder}: {path} changed while the package was in use; download it again",
+                f"{self.folder}: {path} changed while the package was in use",
+                hint="download it again",
                 code="ContentMismatch",
             )
         return content
@@ -156,7 +161,7 @@ class ModelPackage:
             return kind.model_validate_json(self.read(path))
         except ValidationError as error:
             raise DifferentContentError(
-                f"{self.folder}: {path} is not a valid {kind.__name__}: {error}; package the model"
-                " again",
+                f"{self.folder}: {path} is not a valid {kind.__name__}: {error}",
+                hint="package the model again",
                 code="InvalidPackageFile",
             ) from error

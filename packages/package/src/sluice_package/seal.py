@@ -23,7 +23,7 @@ MLSERVER_SETTINGS = {"implementation": "sluice_serving.runtime.SluiceModel", "pa
 """Settings that make MLServer, and thus Seldon, serve with Sluice's runtime in one process."""
 
 
-def seal(  # noqa: PLR0913 - a package consists of these six parts
+def seal(
     folder: Path | str,
     *,
     contract: Contract,

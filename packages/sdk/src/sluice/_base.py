@@ -6,7 +6,7 @@ from pathlib import Path
 from typing_extensions import override
 
 from sluice.errors import InvalidInputError
-from sluice.services.target import DEFAULT_WORKSPACE, HOME, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
 PathLike = str | os.PathLike[str]
 

@@ -109,7 +109,7 @@ def build_result(outcome: "BatchOutcome", predictions: "pd.DataFrame | None" = N
     Raises:
         SluiceError: Every row was rejected, or the batch was not recorded.
     """
-    from sluice.services.text import hide_passwords
+    from sluice.services.messages.text import hide_passwords
 
     report = outcome.report
     rejected = report.rows - report.summary.rows

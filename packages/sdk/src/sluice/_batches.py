@@ -15,8 +15,8 @@ from sluice._models import ModelReference, Models
 from sluice._options import format_source, to_location, to_names, use_arguments
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
-from sluice.services.model_version import ModelVersion
-from sluice.services.notices import inform
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.messages.notices import inform
 
 if TYPE_CHECKING:
     from sluice_components.predict.progress import OnRows
@@ -77,11 +77,11 @@ class Batches(Models):
             InvalidInputError: A column is missing, every row is rejected, or the output is invalid.
             NotFoundError: The model, the deployment or the source does not exist.
         """
-        from sluice.services.frame_file import read_frame, write_temporarily
-        from sluice.services.frames import to_frame
         from sluice.services.predict.local import predict_here
         from sluice.services.predict.outcome import BatchOutcome
         from sluice.services.predict.settings import BatchSettings
+        from sluice.services.tables.frame_file import read_frame, write_temporarily
+        from sluice.services.tables.frames import to_frame
 
         shown: dict[str, str] = {}
         with (

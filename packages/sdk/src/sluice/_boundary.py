@@ -8,9 +8,9 @@ from typing import ParamSpec, TypeVar
 from sluice import errors
 from sluice._environment_defaults import TEMPORARY_DEFAULTS
 from sluice._interrupts import protect_imports
-from sluice.services.error_classes import choose_error_class
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
-from sluice.services.python_wording import reword
+from sluice.services.messages.error_classes import choose_error_class
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.python_wording import reword
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -46,4 +46,5 @@ def translate_errors(arguments: Mapping[str, str] | None = None) -> Iterator[Non
         code = getattr(error, "code", "")
         message = reword(format_message(error), arguments)
         # The original is not chained, because its message may contain the password of a URL.
-        raise choose_error_class(error, code)(message, code=code) from None
+        kind, cause = choose_error_class(error, code), getattr(error, "cause_code", "")
+        raise kind(message, code=code, cause_code=cause) from None

@@ -13,8 +13,8 @@ from sluice._options import require_text, use_arguments
 from sluice._rollout import Rollout, check_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
-from sluice.services.model_version import ModelVersion
-from sluice.services.python_wording import reword
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.messages.python_wording import reword
 
 if TYPE_CHECKING:
     from sluice_core.api.load import Documents
@@ -72,8 +72,8 @@ class Deployments(ClientBase):
             InvalidInputError: The policy is invalid, or the model is in another workspace.
             NotFoundError: The model is not registered.
         """
-        from sluice.services.deploy import DeployRequest, deploy_model
-        from sluice.services.label_options import parse_label_options
+        from sluice.services.deploy.release import DeployRequest, deploy_model
+        from sluice.services.policy.label_options import parse_label_options
 
         if not isinstance(model, ModelVersion | str):
             raise InvalidInputError(
@@ -118,8 +118,8 @@ class Deployments(ClientBase):
             label_default: The label of a prediction that has none at that age, for example 0 if
                 only fraud is reported.
         """
-        from sluice.services.deployment_file import write_deployment
-        from sluice.services.label_options import parse_label_options
+        from sluice.services.policy.deployment_file import write_deployment
+        from sluice.services.policy.label_options import parse_label_options
 
         require_text(name, "name")
         path = Path(file or f"{name}.yaml").expanduser()
@@ -139,14 +139,14 @@ class Deployments(ClientBase):
         Args:
             manifest: The path of a YAML file, one object as a dict, or a list of objects.
         """
-        from sluice.services import local
         from sluice.services.approvals.attach import attach_to_deployments
-        from sluice.services.notices import inform
-        from sluice.services.rollout_wait import find_desired
+        from sluice.services.local import control as local
+        from sluice.services.messages.notices import inform
+        from sluice.services.rollouts.waiting import find_desired
 
         (wanted, file), target = _load(manifest), self._target
         if target.is_cluster:
-            from sluice.services.cluster.apply import apply_documents
+            from sluice.services.installation.cluster.apply import apply_documents
 
             target = apply_documents(wanted, str(file or "manifest"), target, inform)
         elif wanted.deployments:
@@ -179,9 +179,9 @@ class Deployments(ClientBase):
             label_coverage: The share of the predictions that get a label.
             label_delay: The delay until a label arrives, such as `24h`.
         """
-        from sluice.services.durations import parse_label_delay
-        from sluice.services.plan import build_plans, list_notes
-        from sluice.services.plan_forecast import LabelTraffic
+        from sluice.services.messages.durations import parse_label_delay
+        from sluice.services.policy.plan import build_plans, list_notes
+        from sluice.services.policy.plan_forecast import LabelTraffic
 
         with use_arguments(_PLAN_ARGUMENTS):
             delay = parse_label_delay(label_delay)
@@ -208,10 +208,10 @@ class Deployments(ClientBase):
             name: The name of a deployment, or `KIND/NAME`, such as `gatetemplate/house`.
             timeout: The limit for the wait in seconds, or None for no limit.
         """
-        from sluice.services import local
-        from sluice.services.cluster import apply as cluster
-        from sluice.services.object_names import parse_object_name
-        from sluice.services.rollout_wait import wait_for_deletion
+        from sluice.services.installation.cluster import apply as cluster
+        from sluice.services.installation.object_names import parse_object_name
+        from sluice.services.local import control as local
+        from sluice.services.rollouts.waiting import wait_for_deletion
 
         require_text(name, "name")
         check_timeout(timeout)
@@ -226,7 +226,7 @@ class Deployments(ClientBase):
     @public
     def deployments(self) -> list[RolloutStatus]:
         """Return the status of each deployment."""
-        from sluice.services.rollouts import list_current_views
+        from sluice.services.rollouts.status import list_current_views
 
         return [build_status(view) for view in list_current_views(self._target)]
 
@@ -237,7 +237,7 @@ class Deployments(ClientBase):
         Raises:
             NotFoundError: The deployment does not exist.
         """
-        from sluice.services.rollouts import open_rollouts
+        from sluice.services.rollouts.status import open_rollouts
 
         open_rollouts(self._target).find(require_text(name, "name"))
         return Rollout(name=name, _target=self._target)
@@ -259,7 +259,7 @@ class Deployments(ClientBase):
                 address, every deployment needs `spec.access`.
             metrics_port: A port for the monitor's Prometheus metrics, on 127.0.0.1.
         """
-        from sluice.services import local
+        from sluice.services.local import control as local
 
         self._require_local("up")
         for name, value in {"port": port, "metrics_port": metrics_port}.items():
@@ -277,7 +277,7 @@ class Deployments(ClientBase):
     @public
     def down(self) -> None:
         """Stop local mode, if it is running. Deployments and evidence are kept on disk."""
-        from sluice.services.local import stop
+        from sluice.services.local.control import stop
 
         self._require_local("down")
         stop(self._target.home)

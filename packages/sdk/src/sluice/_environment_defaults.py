@@ -12,7 +12,7 @@ from sluice_components.credentials import IN_FILES
 from sluice_components.model_source import MLFLOW_DEFAULTS
 from sluice_components.object_store import CHECKSUM_DEFAULTS
 
-from sluice.services.environment import SharedContext
+from sluice.services.installation.environment import SharedContext
 
 DEFAULTS: Final = MLFLOW_DEFAULTS | CHECKSUM_DEFAULTS
 """The values that Sluice sets on first use of a library."""

@@ -8,7 +8,7 @@ from sluice._base import ClientBase, PathLike
 from sluice._boundary import public
 from sluice._options import to_location, to_names
 from sluice.errors import InvalidInputError
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
     from sluice.services.erasure.receipt import Erasure, ErasureReceipt

@@ -21,8 +21,8 @@ from tempfile import TemporaryFile
 from typing import Any, Final
 
 from sluice.errors import SluiceError
-from sluice.services.environment import read_user_variables
-from sluice.services.notices import inform, warn
+from sluice.services.installation.environment import read_user_variables
+from sluice.services.messages.notices import inform, warn
 
 IDLE_SECONDS: Final = 15 * 60
 """How long an unused helper keeps its memory."""

@@ -20,7 +20,7 @@ from sluice_pipelines.module_runner import (
 from sluice_pipelines.progress import OnProgress, Step, StepState
 
 from sluice.errors import SluiceError
-from sluice.services.notices import Listener, inform, listen_to_process
+from sluice.services.messages.notices import Listener, inform, listen_to_process
 
 _SENDING = threading.Lock()
 

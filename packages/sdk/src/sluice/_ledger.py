@@ -13,7 +13,7 @@ from sluice_ledger.errors import LedgerError, StoreError
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public
 from sluice.errors import InvalidInputError
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -58,8 +58,8 @@ class Outcomes(ClientBase):
                 labels are not classes of the model or conflict with earlier ones, and the others
                 were stored.
         """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcomes import build_labels, submit_labels
+        from sluice.services.installation.ledger_access import open_target_ledger
+        from sluice.services.labels.outcomes import build_labels, submit_labels
 
         labels = build_labels(request_id, label, row, correct=correct, by=by)
         with open_target_ledger(self._target, "label") as ledger:
@@ -85,8 +85,8 @@ class Outcomes(ClientBase):
             InvalidInputError: The arguments cannot be matched, a value is not a number, or an
                 event conflicts with an earlier one.
         """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcomes import build_events, submit_events
+        from sluice.services.installation.ledger_access import open_target_ledger
+        from sluice.services.labels.outcomes import build_events, submit_events
 
         events = build_events(request_id, name, value, row, event_id)
         with open_target_ledger(self._target, "label") as ledger:
@@ -109,9 +109,9 @@ class Outcomes(ClientBase):
             InvalidInputError: A line is invalid, and nothing was stored. Or some labels are not
                 classes of the model or conflict with earlier ones, and the others were stored.
         """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcome_files import read_labels
-        from sluice.services.outcomes import submit_labels
+        from sluice.services.installation.ledger_access import open_target_ledger
+        from sluice.services.labels.outcome_files import read_labels
+        from sluice.services.labels.outcomes import submit_labels
 
         with blame_file():
             labels, doubtful = read_labels(_locate(path), encoding, correct=correct)
@@ -131,9 +131,9 @@ class Outcomes(ClientBase):
             InvalidInputError: A line is invalid, and nothing was stored. Or some events conflict
                 with earlier ones, and the others were stored.
         """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcome_files import read_events
-        from sluice.services.outcomes import submit_events
+        from sluice.services.installation.ledger_access import open_target_ledger
+        from sluice.services.labels.outcome_files import read_events
+        from sluice.services.labels.outcomes import submit_events
 
         with blame_file():
             events = [one.record for one in read_events(_locate(path), encoding)]
@@ -155,8 +155,8 @@ class Outcomes(ClientBase):
             correct. `selected` marks rows that were reviewed as unsure or unusual, which are not a
             random sample.
         """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.ledger_frames import read_labelled
+        from sluice.services.installation.ledger_access import open_target_ledger
+        from sluice.services.labels.ledger_frames import read_labelled
 
         with open_target_ledger(self._target, "monitor") as ledger:
             frame = read_labelled(ledger, name, revision)
@@ -173,7 +173,7 @@ class Outcomes(ClientBase):
             revision: The name of the revision, as in the `revision` column of `predict`.
             event: The event name, such as `purchase`.
         """
-        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.installation.ledger_access import open_target_ledger
 
         with open_target_ledger(self._target, "monitor") as ledger:
             found = ledger.kpi_outcomes(name, revision, event, 0)

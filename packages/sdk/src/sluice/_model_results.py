@@ -11,7 +11,7 @@ from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice._options import use_arguments, warn_all
 from sluice.errors import InvalidInputError
-from sluice.services.model_version import ModelVersion
+from sluice.services.installation.model_version import ModelVersion
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -76,8 +76,8 @@ class Model:
         Raises:
             InvalidInputError: A column is missing, or a value is invalid.
         """
-        from sluice.services.frames import to_frame
         from sluice.services.packages.loading import drop_reasons
+        from sluice.services.tables.frames import to_frame
 
         if errors not in {"raise", "report"}:
             raise InvalidInputError(

@@ -15,15 +15,15 @@ from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, 
 from sluice._options import format_source, to_location, to_names, use_arguments, warn_all
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
-from sluice.services.model_version import ModelVersion
-from sluice.services.notices import inform
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.messages.notices import inform
 
 if TYPE_CHECKING:
     import pandas as pd
     from sluice_components.registry import RegisteredVersion
 
+    from sluice.services.installation.registry_access import Registry
     from sluice.services.predict.settings import ModelSettings
-    from sluice.services.registry_access import Registry
 
 ModelReference = ModelVersion | PathLike
 
@@ -209,8 +209,8 @@ class Models(ClientBase):
         """
         import pandas as pd
 
+        from sluice.services.installation.registry_access import open_registry
         from sluice.services.packages.versions import ListedVersion, list_versions
-        from sluice.services.registry_access import open_registry
 
         opened = open_registry(self._target, self._workspace, None, store=False)
         with use_arguments(_ARGUMENTS), opened as registry:
@@ -226,7 +226,7 @@ class Models(ClientBase):
         Raises:
             NotFoundError: There is no such version.
         """
-        from sluice.services.registry_access import open_registry
+        from sluice.services.installation.registry_access import open_registry
 
         opened = open_registry(self._target, self._workspace, None, store=False)
         with use_arguments(_ARGUMENTS), opened as registry:
@@ -316,9 +316,9 @@ class Models(ClientBase):
 
     def _locate_model(self, model: ModelReference, registry: str = "") -> "ModelSettings":
         """Return where to find a model. A version is read from the registry that it came from."""
-        from sluice.services.model_registry import tracking_uri
+        from sluice.services.installation.model_registry import tracking_uri
+        from sluice.services.installation.target import Target
         from sluice.services.predict.settings import ModelSettings
-        from sluice.services.target import Target
 
         if not isinstance(model, ModelVersion):
             return ModelSettings(
@@ -337,7 +337,7 @@ class Models(ClientBase):
 
     @contextmanager
     def _open_model_registry(self, model: ModelReference, named: str = "") -> Iterator["Registry"]:
-        from sluice.services.registry_access import open_registry
+        from sluice.services.installation.registry_access import open_registry
 
         located = self._locate_model(model)
         with open_registry(located.place, located.workspace, named) as registry:
@@ -377,8 +377,8 @@ def _write_sample(table: Any, named: set[str]) -> Iterator[Path]:
     """Yield a file with a table, from which pandas loads the columns as the model received them."""
     import pandas as pd
 
-    from sluice.services.frame_file import write_temporarily
-    from sluice.services.frames import to_frame
+    from sluice.services.tables.frame_file import write_temporarily
+    from sluice.services.tables.frames import to_frame
 
     frame = to_frame(table)
     if isinstance(table, pd.DataFrame):

@@ -11,10 +11,10 @@ from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice._rollout import check_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
-from sluice.services.notices import inform
-from sluice.services.python_wording import reword
-from sluice.services.target import Target
-from sluice.services.text import hide_passwords
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform
+from sluice.services.messages.python_wording import reword
+from sluice.services.messages.text import hide_passwords
 
 if TYPE_CHECKING:
     import pandas as pd

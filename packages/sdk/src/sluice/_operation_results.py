@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import format_card, format_table
-from sluice.services.python_wording import reword
+from sluice.services.messages.python_wording import reword
 
 if TYPE_CHECKING:
     import pandas as pd

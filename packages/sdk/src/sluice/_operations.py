@@ -26,7 +26,7 @@ from sluice._operation_results import (
 from sluice._options import require_text, to_location, to_names, use_arguments
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError, SluiceError
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
     from sluice.services.backup.tasks import Installation

@@ -9,8 +9,8 @@ from typing import Any
 from sluice._base import make_absolute
 from sluice._boundary import translate_errors
 from sluice.errors import InvalidInputError, SluiceError
-from sluice.services.notices import warn
-from sluice.services.python_wording import reword
+from sluice.services.messages.notices import warn
+from sluice.services.messages.python_wording import reword
 
 
 def require_text(value: object, argument: str) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._options import require_text, use_arguments
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
     from sluice.services.training.remote import PipelineOptions

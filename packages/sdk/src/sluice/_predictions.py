@@ -61,8 +61,8 @@ class Predictions(Outcomes):
             AccessError: The token is missing or invalid.
             UnavailableError: The deployment is not running, or is overloaded.
         """
-        from sluice.services.frames import to_frame
-        from sluice.services.online_prediction import RequestOptions, predict_rows
+        from sluice.services.serving.online_prediction import RequestOptions, predict_rows
+        from sluice.services.tables.frames import to_frame
 
         options = RequestOptions(
             id_column=id_column,

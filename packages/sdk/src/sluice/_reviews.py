@@ -36,7 +36,7 @@ class Reviews(ClientBase):
             A DataFrame with the columns `request_id`, `row`, `revision`, `reason`, `time`,
             `prediction`, `confidence`, `label` and `by`, and `input.NAME` for each input.
         """
-        from sluice.services.ledger_frames import tabulate_reviews
+        from sluice.services.labels.ledger_frames import tabulate_reviews
 
         with self._open_queue(name) as queue:
             return tabulate_reviews(queue.read(name, labelled=labelled))
@@ -79,7 +79,7 @@ class Reviews(ClientBase):
             InvalidInputError: The file is invalid, and nothing was stored. Or some labels are not
                 classes of the model or conflict with earlier ones, and the others were stored.
         """
-        from sluice.services.outcomes import submit_labels
+        from sluice.services.labels.outcomes import submit_labels
         from sluice.services.review.files import drop_disputed, read_labels
 
         with blame_file():
@@ -97,7 +97,7 @@ class Reviews(ClientBase):
 
     @contextmanager
     def _open_queue(self, name: str = "") -> Iterator["ReviewQueue"]:
-        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.installation.ledger_access import open_target_ledger
         from sluice.services.review.queue import ReviewQueue, warn_if_not_deployed
 
         with open_target_ledger(self._target, "review") as ledger:

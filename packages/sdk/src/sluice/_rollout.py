@@ -21,13 +21,13 @@ from sluice.errors import (
     SluiceError,
     WaitTimeoutError,
 )
-from sluice.services import notices
-from sluice.services.python_wording import reword
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages import notices
+from sluice.services.messages.python_wording import reword
 
 if TYPE_CHECKING:
     from sluice.services.history.source import ReplayedAttempt
-    from sluice.services.rollout_wait import Model
+    from sluice.services.rollouts.waiting import Model
 
 WAIT_SECONDS = 600.0
 
@@ -55,7 +55,7 @@ class Rollout:
     @public
     def status(self) -> RolloutStatus:
         """Return the current status of the deployment."""
-        from sluice.services.rollouts import build_current_view
+        from sluice.services.rollouts.status import build_current_view
 
         return build_status(build_current_view(self._target, self._read()))
 
@@ -79,7 +79,7 @@ class Rollout:
             UnavailableError: Sluice is not running.
             WaitTimeoutError: The timeout expired.
         """
-        from sluice.services.rollout_wait import wait_for_model
+        from sluice.services.rollouts.waiting import wait_for_model
 
         check_timeout(timeout)
         with show_progress(is_shown=progress):
@@ -153,8 +153,8 @@ class Rollout:
 
     @public
     def _act(self, verb: str, reason: str, *, force: bool = False) -> RolloutStatus:
-        from sluice.services.rollout_actions import request_action
-        from sluice.services.rollout_wait import wait_for_revision
+        from sluice.services.rollouts.actions import request_action
+        from sluice.services.rollouts.waiting import wait_for_revision
 
         reason = require_text(reason, "reason") if reason else ""
         revision = wait_for_revision(self._target, self.name, self._model) if self._model else ""
@@ -172,13 +172,13 @@ class Rollout:
         return self.status()
 
     def _read(self) -> dict[str, Any]:
-        from sluice.services.rollouts import open_rollouts
+        from sluice.services.rollouts.status import open_rollouts
 
         return dict(open_rollouts(self._target).find(self.name))
 
     def _load(self, attempt: int | None) -> "ReplayedAttempt":
         from sluice.services.history.source import load_attempt
-        from sluice.services.rollout_wait import find_attempt, wait_for_record
+        from sluice.services.rollouts.waiting import find_attempt, wait_for_record
 
         body = self._read()
         if attempt is None:
@@ -195,7 +195,7 @@ class Rollout:
 
     @override
     def __repr__(self) -> str:
-        from sluice_core.text import hide_passwords
+        from sluice_base.masking import hide_passwords
 
         model = f", model={hide_passwords(self._model.uri)!r}" if self._model else ""
         return f"Rollout(name={self.name!r}{model})"

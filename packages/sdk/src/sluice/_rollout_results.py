@@ -9,7 +9,7 @@ from typing import Any
 from typing_extensions import override
 
 from sluice._display import format_card, format_table
-from sluice.services.python_wording import reword
+from sluice.services.messages.python_wording import reword
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,9 +72,9 @@ class RolloutStatus:
 
 def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     """Convert the view of a deployment."""
-    from sluice_core.text import hide_passwords
+    from sluice_base.masking import hide_passwords
 
-    from sluice.services.rollout_view import describe_overturned, name_models
+    from sluice.services.rollouts.view import describe_overturned, name_models
 
     uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
     return RolloutStatus(
@@ -122,7 +122,7 @@ class Attempt:
 
 def build_history(body: Mapping[str, Any]) -> tuple[Attempt, ...]:
     """Return the finished attempts of a ModelDeployment."""
-    from sluice_core.text import hide_passwords
+    from sluice_base.masking import hide_passwords
 
     return tuple(
         Attempt(

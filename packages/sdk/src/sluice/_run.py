@@ -11,7 +11,7 @@ from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice.errors import InvalidInputError, TrainingError
-from sluice.services.model_version import ModelVersion
+from sluice.services.installation.model_version import ModelVersion
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

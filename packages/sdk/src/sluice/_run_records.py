@@ -17,10 +17,10 @@ from sluice_package.objective import (
 from sluice_package.package import ModelPackage
 
 from sluice._run import Check, Run
-from sluice.services.model_version import ModelVersion
-from sluice.services.registry_access import open_registry
-from sluice.services.runs import TrainingRun, pick_run, read_runs
-from sluice.services.target import Target
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.training.runs import TrainingRun, pick_run, read_runs
 
 _COLUMNS: Final = ("run", "started", "name", "model", "accepted", "rejection", "estimator")
 _PARAMETER: Final = "estimator.parameters."

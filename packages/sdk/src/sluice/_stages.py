@@ -9,7 +9,7 @@ from sluice._models import ModelReference, Models
 from sluice._options import use_arguments
 
 if TYPE_CHECKING:
-    from sluice.services.keys import SigningKey
+    from sluice.services.packages.keys import SigningKey
     from sluice.services.packages.signing import PackageSignature
     from sluice.services.stages.promotion import Promotion
     from sluice.services.stages.statements import StageStatement
@@ -29,7 +29,7 @@ def create_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKe
         name: The name of the key in the policy.
         stage: The stage whose statements the key signs. By default, it signs packages.
     """
-    from sluice.services import keys
+    from sluice.services.packages import keys
 
     with use_arguments(_ARGUMENTS):
         return keys.create_key(make_absolute(file), name, stage)
@@ -38,7 +38,7 @@ def create_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKe
 @public
 def show_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKey":
     """Return the policy entry of a private or public key. See `create_key` for the arguments."""
-    from sluice.services import keys
+    from sluice.services.packages import keys
 
     with use_arguments(_ARGUMENTS):
         return keys.show_key(make_absolute(file), name, stage)
@@ -79,7 +79,7 @@ class Stages(Models):
     @public
     def attest(self, model: ModelReference) -> list[str]:
         """Submit a package's evaluation and signatures as ModelAttestations, and return names."""
-        from sluice.services.attestations import build_attestations, submit_to
+        from sluice.services.approvals.attestations import build_attestations, submit_to
 
         located = self._locate_model(model)
         with self._open_model_registry(model) as registry:
@@ -154,8 +154,8 @@ class Stages(Models):
         Raises:
             SluiceError: The statement is refused. Its code identifies the cause.
         """
+        from sluice.services.messages.usage import check_usage
         from sluice.services.stages.promotion import PromotionRequest, Site, promote_model
-        from sluice.services.usage import check_usage
 
         check_usage({"specify `to` or `to_file`": not (to or to_file)})
         request = PromotionRequest(

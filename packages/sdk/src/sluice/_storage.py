@@ -7,7 +7,7 @@ from sluice._base import ClientBase
 from sluice._boundary import public
 
 if TYPE_CHECKING:
-    from sluice.services.garbage import GarbageCollection
+    from sluice.services.erasure.garbage import GarbageCollection
 
 
 class Storage(ClientBase):
@@ -28,7 +28,7 @@ class Storage(ClientBase):
         Raises:
             InvalidInputError: The client is for a cluster.
         """
-        from sluice.services.garbage import collect_garbage, parse_age
+        from sluice.services.erasure.garbage import collect_garbage, parse_age
 
         age = parse_age(older_than)
         return collect_garbage(self._target, self._workspace, age, models=models, dry_run=dry_run)
@@ -36,7 +36,7 @@ class Storage(ClientBase):
     @public
     def get_retention(self) -> int | None:
         """Return the days for which the local ledger keeps predictions, or None for no limit."""
-        from sluice.services.retention import get_retention
+        from sluice.services.local.retention import get_retention
 
         return get_retention(self._target)
 
@@ -47,6 +47,6 @@ class Storage(ClientBase):
         Raises:
             InvalidInputError: The period is invalid, or shorter than a GovernancePolicy requires.
         """
-        from sluice.services.retention import set_retention
+        from sluice.services.local.retention import set_retention
 
         set_retention(self._target, days)

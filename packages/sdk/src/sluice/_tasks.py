@@ -14,7 +14,7 @@ from sluice._options import require_text
 from sluice._rollout import check_timeout
 from sluice._training_request import require_mapping
 from sluice.errors import InvalidInputError, RolloutError, SluiceError
-from sluice.services.model_version import ModelVersion
+from sluice.services.installation.model_version import ModelVersion
 
 Plain = dict[str, Any]
 
@@ -38,9 +38,9 @@ class _TaskClient(Client):
         }
 
     def run_deploy(self, idempotency_key: str = "", **arguments: Any) -> Plain:
-        from sluice.services.deploy import DeployRequest
-        from sluice.services.label_options import parse_label_options
-        from sluice.services.rollout_task import deploy_once
+        from sluice.services.deploy.release import DeployRequest
+        from sluice.services.deploy.task import deploy_once
+        from sluice.services.policy.label_options import parse_label_options
 
         _check_arguments("deploy", self.deploy, arguments)
         name, has_labels = arguments.get("name"), arguments.get("labels", True)
@@ -55,7 +55,7 @@ class _TaskClient(Client):
         return asdict(deploy_once(self._target, self._workspace, request, idempotency_key))
 
     def run_wait(self, rollout: Any, *, bake: bool = True, timeout: float | None = None) -> Plain:
-        from sluice.services.rollout_task import DeployedModel, wait_for_verdict
+        from sluice.services.deploy.task import DeployedModel, wait_for_verdict
 
         try:
             deployed = DeployedModel(**rollout)
@@ -107,7 +107,8 @@ def run_request(line: bytes) -> tuple[str, Plain]:
         task = request["task"]
         return "result", _run(request)
     except SluiceError as error:
-        return "error", {"message": str(error), "code": error.code, "final": _is_final(task, error)}
+        codes = {"code": error.code, "cause_code": error.cause_code}
+        return "error", {"message": str(error), **codes, "final": _is_final(task, error)}
 
 
 def _parse_request(line: bytes) -> Plain:

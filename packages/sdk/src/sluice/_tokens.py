@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from sluice._base import ClientBase
 from sluice._boundary import public
 from sluice._display import format_card
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +40,7 @@ class Tokens(ClientBase):
             name: The name of the deployment.
             client: A name for the application that will use the token, such as `billing`.
         """
-        from sluice.services.tokens import create_token
+        from sluice.services.serving.tokens import create_token
 
         new = create_token(self._target, name, client)
         if new.warning:
@@ -50,7 +50,7 @@ class Tokens(ClientBase):
     @public
     def tokens(self, name: str) -> list[Token]:
         """Return the tokens of a deployment, without their secrets."""
-        from sluice.services.tokens import list_tokens
+        from sluice.services.serving.tokens import list_tokens
 
         found = list_tokens(self._target, name)
         return [Token(client=one.client, id=one.id, created=one.created) for one in found]
@@ -62,7 +62,7 @@ class Tokens(ClientBase):
         Raises:
             NotFoundError: The client has no such token.
         """
-        from sluice.services.tokens import revoke_tokens
+        from sluice.services.serving.tokens import revoke_tokens
 
         revoked = revoke_tokens(self._target, name, client, token_id)
         return [Token(client=one.client, id=one.id, created=one.created) for one in revoked]

@@ -12,7 +12,7 @@ from sluice._rollout import show_progress
 from sluice._run import Run, Verification
 from sluice.errors import InvalidInputError
 from sluice.services.idempotency import digest_key
-from sluice.services.model_version import ModelVersion
+from sluice.services.installation.model_version import ModelVersion
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -18,11 +18,11 @@ from sluice._training_draft import draft_request
 from sluice._training_request import PROJECT_FILE, TrainingRequest
 from sluice.errors import NotFoundError
 from sluice.services.idempotency import KEY_TAG
-from sluice.services.model_version import ModelVersion
-from sluice.services.notices import inform, show_steps, warn
-from sluice.services.python_wording import reword
-from sluice.services.registry_access import open_registry
-from sluice.services.target import Target
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform, show_steps, warn
+from sluice.services.messages.python_wording import reword
 from sluice.services.training.project_text import (
     PreparedProject,
     prepare_project,
@@ -159,7 +159,7 @@ def _prepare(request: TrainingRequest, workspace: Path, target: Target) -> Prepa
 
 def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> Verification:
     """Reproduce a model. Without a folder, use the workspace if it has the model's table."""
-    from sluice.services.verification import verify_model
+    from sluice.services.training.verification import verify_model
 
     with open_registry(target, workspace, None) as registry:
         found = verify_model(model, folder or Path.cwd(), registry, None if folder else workspace)

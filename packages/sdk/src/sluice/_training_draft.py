@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.draft.project import Draft
-from sluice_components.project.config import StatedObjective
+from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import parse_document
 from sluice_package.objective import (
     Goal,
 )
 
 from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 from sluice.services.training.objective import find_previous_objective, parse_objective
 from sluice.services.training.project_text import infer_text, read_draft
 

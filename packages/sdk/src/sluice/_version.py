@@ -1,5 +1,5 @@
 """The installed version, as `sluice.__version__`."""
 
-from sluice.services.version import read_version
+from sluice_base.version import VERSION
 
-__version__ = read_version()
+__version__ = VERSION

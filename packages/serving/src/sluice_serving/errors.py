@@ -14,6 +14,7 @@ ServingError
 
 from http import HTTPStatus
 
+from sluice_base.errors import CodedError
 from sluice_package.portable.problems import (
     MAX_PROBLEMS,
     InvalidInputError,
@@ -40,13 +41,8 @@ __all__ = [
 OUT_OF_MEMORY = "the server ran out of memory; send fewer rows per request, or give it more memory"
 
 
-class ServingError(Exception):
+class ServingError(CodedError):
     """Base class of the serving runtime's expected errors."""
-
-    def __init__(self, *args: object, code: str = "") -> None:
-        super().__init__(*args)
-        self.code = code or type(self).__name__.removesuffix("Error")
-        """Stable identifier of the cause. The message may change between releases."""
 
 
 class RefusedPackageError(ServingError):

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+from sluice_base.times import format_timestamp
 from sluice_features.online import ViewStatus
 
 UNKNOWN_ENTITY = "unknown_entity"
@@ -56,4 +57,4 @@ class ServedFeatures:
 
 def format_time(microseconds: int) -> str:
     """Format a time in ISO 8601, to the second."""
-    return f"{datetime.fromtimestamp(microseconds // 1_000_000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return format_timestamp(datetime.fromtimestamp(microseconds // 1_000_000, UTC))

@@ -2,16 +2,13 @@
 
 from typing import Final
 
+from sluice_base.errors import CodedError
+
 _TEMPORARY: Final = frozenset({"BrokerUnavailable", "SchemaRegistryUnavailable"})
 
 
-class TopicError(Exception):
+class TopicError(CodedError):
     """A topic cannot be used. The message names the cause and the remedy, and no record's data."""
-
-    def __init__(self, message: str, *, code: str) -> None:
-        super().__init__(message)
-        self.code = code
-        """Stable identifier of the cause. The message may change between releases."""
 
     @property
     def is_temporary(self) -> bool:

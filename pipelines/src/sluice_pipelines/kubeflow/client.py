@@ -15,7 +15,8 @@ from typing import Any, Final
 
 from kfp import Client
 from kfp_server_api.exceptions import ApiException
-from sluice_components.credentials import hide_passwords, strip_login
+from sluice_base.masking import hide_passwords
+from sluice_components.credentials import strip_login
 from sluice_kube.connection import Connection
 from sluice_kube.errors import LoginError
 from sluice_kube.login import login

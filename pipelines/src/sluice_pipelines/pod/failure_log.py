@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from sluice_base.errors import CODE_MARK
 from sluice_components.step_failure import NOT_RETRIED
 
 from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
@@ -12,6 +13,7 @@ from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
 POD_MARK: Final = "Pod failed: "
 """The prefix of the log line for a Pod failure, which the step itself cannot report."""
 _TRACEBACK: Final = "Traceback (most recent call last):"
+_CODE: Final = re.compile(rf"{CODE_MARK}([A-Z]\w+)")
 _RAISED: Final = re.compile(r"^(?P<kind>[A-Za-z_][\w.]*): (?P<message>.*)$")
 
 
@@ -26,7 +28,8 @@ def _find_cause(lines: Sequence[str]) -> StepFailure:
     if problem:
         return StepFailure(problem.partition(POD_MARK)[2], code="PodFailed")
     if (raised := _find_last_exception(lines)) is not None:
-        return explain_exception(*raised)
+        codes = [found[1] for line in lines if (found := _CODE.fullmatch(line.strip()))]
+        return explain_exception(*raised, codes[-1] if codes else "")
     return explain_kill(next((line.strip() for line in reversed(lines) if line.strip()), ""))
 
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from sluice.services.durations import format_seconds
+from sluice.services.messages.durations import format_seconds
 from sluice.services.rehearse.candidate import SimulatedCandidate, parse_candidates
 from sluice.services.rehearse.parallel import derive_seed
 from sluice.services.rehearse.statistics import Proportion, TrialStatistics

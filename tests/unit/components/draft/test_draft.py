@@ -11,8 +11,11 @@ import pytest
 from sklearn.metrics import log_loss
 from sluice_components.draft.project import draft_project
 from sluice_components.errors import TargetError
-from sluice_components.project.config import Acceptance, RegressionMetric, Source, Task
+from sluice_components.project.checks import Acceptance
 from sluice_components.project.load import load_project
+from sluice_components.project.metrics import RegressionMetric
+from sluice_components.project.source import Source
+from sluice_components.project.target import Task
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table

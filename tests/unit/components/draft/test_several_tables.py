@@ -11,8 +11,8 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ContractError, JoinError
 from sluice_components.ingest.stage import build_table
 from sluice_components.ingest.views.history import compute_features
-from sluice_components.project.config import Source
 from sluice_components.project.load import load_project
+from sluice_components.project.source import Source
 from sluice_components.project.views import ViewJoin
 
 START = datetime(2024, 1, 1)  # noqa: DTZ001 - tables have naive times

@@ -2,7 +2,7 @@
 
 from sluice_components.draft import years
 from sluice_components.draft.project import draft_project
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table

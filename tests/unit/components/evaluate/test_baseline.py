@@ -14,7 +14,8 @@ from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState, Evaluation, tabulate_metrics
 from sluice_components.holdout_predictions import RegressionPredictions, predict_holdout
 from sluice_components.markdown import escape_markdown
-from sluice_components.project.config import Acceptance, Metric
+from sluice_components.project.checks import Acceptance
+from sluice_components.project.metrics import Metric
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 from support.messages import assert_message
 

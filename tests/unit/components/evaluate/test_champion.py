@@ -9,7 +9,8 @@ from sluice_components.evaluate.champion import Challenger, ChampionPackage, com
 from sluice_components.evaluation_report import ChampionResult
 from sluice_components.holdout_predictions import class_texts
 from sluice_components.model_inputs import select_inputs, select_target
-from sluice_components.project.config import Champion, Metric
+from sluice_components.project.checks import Champion
+from sluice_components.project.metrics import Metric
 from sluice_package.contract import Contract
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame

@@ -11,14 +11,14 @@ from sluice_components.evaluate.stability import add_noise, check_stability
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState
 from sluice_components.holdout_predictions import RegressionPredictions, predict_holdout
-from sluice_components.project.config import (
+from sluice_components.project.checks import (
     BaselineCheck,
     Checks,
     FairnessCheck,
     LeakageCheck,
-    Metric,
     StabilityCheck,
 )
+from sluice_components.project.metrics import Metric
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 from support.messages import assert_message
 

@@ -5,7 +5,7 @@ import pytest
 from scipy.stats import ttest_rel
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import ROW_METRICS
-from sluice_components.project.config import Metric
+from sluice_components.project.metrics import Metric
 from support.data.training_rows import answers, noisy_answers
 
 GOOD = noisy_answers(2000, noise=0.6, seed=1)

@@ -11,7 +11,10 @@ from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.show import show_metrics, show_plots
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate, evaluate_plain
 from sluice_components.evaluation_report import ChampionResult, Evaluation
-from sluice_components.project.config import Acceptance, Features, Metric, as_parameter
+from sluice_components.project.checks import Acceptance
+from sluice_components.project.config import as_parameter
+from sluice_components.project.features import Features
+from sluice_components.project.metrics import Metric
 from sluice_components.train.stage import train_plain
 from support.data.training_projects import wine_rows
 from support.data.training_rows import (

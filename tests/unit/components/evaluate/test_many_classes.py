@@ -11,7 +11,7 @@ from sluice_components.evaluate.leakage_hints import check_leakage
 from sluice_components.evaluate.plots import confusion_plot
 from sluice_components.evaluation_report import CheckState, Importance
 from sluice_components.holdout_predictions import predict_again, predict_holdout, rank_again
-from sluice_components.project.config import LeakageCheck
+from sluice_components.project.checks import LeakageCheck
 from support.messages import assert_message
 
 CLASSES = [f"kind {number:02}" for number in range(40)]

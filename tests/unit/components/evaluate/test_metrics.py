@@ -3,7 +3,7 @@
 import pytest
 from sklearn import metrics as reference
 from sluice_components.evaluate.metrics import measure, measure_all
-from sluice_components.project.config import Metric
+from sluice_components.project.metrics import Metric
 from support.data.training_rows import answers, noisy_answers
 
 TWO = noisy_answers(500, noise=0.8, seed=1)

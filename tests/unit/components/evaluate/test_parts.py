@@ -12,7 +12,8 @@ from sluice_components.evaluate.slices import MISSING, OTHER, slice_by
 from sluice_components.evaluation_report import wilson_interval
 from sluice_components.holdout_predictions import class_texts, find_classes, predict_holdout
 from sluice_components.model_inputs import select_inputs, select_target
-from sluice_components.project.config import Acceptance, Metric
+from sluice_components.project.checks import Acceptance
+from sluice_components.project.metrics import Metric
 from support.data.training_rows import FEATURES, TARGET, answers, fitted, noisy_answers, trips
 from support.messages import assert_message
 

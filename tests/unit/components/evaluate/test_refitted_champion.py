@@ -15,7 +15,7 @@ from sluice_components.evaluate.champion import (
     load_champion,
 )
 from sluice_components.evaluation_report import ChampionResult
-from sluice_components.project.config import Champion
+from sluice_components.project.checks import Champion
 from sluice_components.row_hashes import dump_row_hashes
 from support.messages import assert_message
 from support.models.stages import build_project, run_stages

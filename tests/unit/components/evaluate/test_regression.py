@@ -14,7 +14,8 @@ from sluice_components.evaluate.show import show_plots
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import ChampionResult, Evaluation
 from sluice_components.holdout_predictions import RegressionPredictions
-from sluice_components.project.config import Acceptance, Champion, RegressionMetric
+from sluice_components.project.checks import Acceptance, Champion
+from sluice_components.project.metrics import RegressionMetric
 from sluice_package.contract import PredictionInterval
 from support.data.training_rows import FEATURES, estimator, examples, fitted, trips
 from support.messages import assert_message

@@ -6,7 +6,7 @@ from sklearn.feature_extraction.text import TfidfVectorizer
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluate.text_memory import remember_texts
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 from support.data.training_rows import TARGET, examples, fitted, trips
 
 FEATURES = Features(numeric=("distance", "hour"), text=("remark",))

@@ -17,7 +17,8 @@ from sluice_components.export.bundle import DamagedBundleError, InvalidInputErro
 from sluice_components.export.edge import export_edge
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import save_model
-from sluice_components.project.config import Features, ServingTest
+from sluice_components.project.checks import ServingTest
+from sluice_components.project.features import Features
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.serving_test.cases import build_cases
 from sluice_components.serving_test.server import serve_package

@@ -8,7 +8,7 @@ import zipfile
 import pytest
 from sluice_components.errors import DataError
 from sluice_components.ingest.stage import build_table
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.data.tables import contract
 from support.data.workbooks import workbook
 from support.messages import raises

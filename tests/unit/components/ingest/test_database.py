@@ -11,7 +11,7 @@ from sluice_components.ingest import database
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.data.tables import contract
 from support.ledger.postgres_server import postgres
 from support.messages import raises

@@ -19,7 +19,7 @@ from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.stage import build_table
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.profile import profile_table
 from sluice_components.table.stream import iter_pieces
 from sluice_package.schema import Column

@@ -8,7 +8,7 @@ from sluice_components.ingest.fingerprint import content_digests, fingerprint_pl
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_note, keep_snapshots, read_note
 from sluice_components.ingest.stage import ingest_plain
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.data.tables import csv_file
 from support.messages import raises
 

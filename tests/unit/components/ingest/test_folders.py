@@ -14,7 +14,7 @@ from sluice_components.ingest.folder_tree import FolderTree, would_read
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.source_file import find_files
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.profile import profile_table
 from sluice_components.table.stream import iter_pieces
 from support.messages import raises

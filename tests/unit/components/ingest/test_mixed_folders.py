@@ -11,7 +11,7 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.errors import SourceError, TargetError
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.messages import assert_message, raises
 
 ROWS = "age,ill\n" + "".join(f"{20 + row % 7},{row % 2}\n" for row in range(20))

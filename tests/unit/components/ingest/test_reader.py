@@ -4,7 +4,7 @@ import zipfile
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.reader import column_names, read_source
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from support.data.tables import csv_file, parquet_file
 from support.messages import assert_message, raises
 

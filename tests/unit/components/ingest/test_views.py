@@ -8,8 +8,9 @@ import pytest
 from sluice_components.errors import ContractError, DataError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table, ingest
 from sluice_components.ingest.views.events import load_events
-from sluice_components.project.config import Join, Source
+from sluice_components.project.config import Join
 from sluice_components.project.engine import EngineSettings
+from sluice_components.project.source import Source
 from sluice_components.project.views import View, ViewJoin
 from sluice_components.table.batches import BATCH_ROWS
 from sluice_features.errors import FeatureError

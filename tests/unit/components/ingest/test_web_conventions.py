@@ -8,7 +8,7 @@ import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.http_client import Answer
 from sluice_components.ingest.web import resolve_link, save_answer
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 
 URL = "http://127.0.0.1/rows"
 

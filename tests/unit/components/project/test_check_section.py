@@ -3,7 +3,7 @@
 import pytest
 import yaml
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Checks
+from sluice_components.project.checks import Checks
 from sluice_components.project.load import load_project
 from support.data.project_problems import assert_problem
 from support.data.project_texts import changed, write_project

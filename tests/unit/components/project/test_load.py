@@ -3,8 +3,9 @@ from pathlib import Path
 
 import pytest
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Features, TemporalSplit
+from sluice_components.project.features import Features
 from sluice_components.project.load import load_project
+from sluice_components.project.split import TemporalSplit
 from support.data.project_problems import assert_problem
 from support.data.project_texts import SOUND, changed, write_project
 from support.messages import assert_message, raises

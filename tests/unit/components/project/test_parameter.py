@@ -2,8 +2,10 @@ import json
 
 from google.protobuf import json_format, struct_pb2
 from pydantic import TypeAdapter
-from sluice_components.project.config import Estimator, Project, Split, as_parameter
+from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.estimator import Estimator
 from sluice_components.project.load import load_project
+from sluice_components.project.split import Split
 from support.data.project_texts import changed, write_project
 
 

@@ -1,7 +1,7 @@
 import pytest
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Task
 from sluice_components.project.load import load_project
+from sluice_components.project.target import Task
 from support.data.project_problems import assert_problem
 from support.data.project_texts import changed, write_project
 

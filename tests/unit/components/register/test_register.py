@@ -11,7 +11,7 @@ from mlflow.exceptions import MlflowException
 from mlflow.utils.validation import _validate_param_name
 from sluice_components.errors import AcceptanceError, RegistrationError
 from sluice_components.evaluate.acceptance import check_rule
-from sluice_components.project.config import Acceptance
+from sluice_components.project.checks import Acceptance
 from sluice_components.register.mlflow_run import make_valid_keys
 from sluice_components.register.stage import (
     RegistryLocation,

@@ -13,7 +13,11 @@ from threading import Thread
 import httpx
 import pytest
 from sluice.services.impact.models import read_registry
-from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
+from sluice.services.installation.model_registry import (
+    WorkspaceRegistry,
+    build_resolver,
+    tracking_uri,
+)
 from sluice_components.errors import RegistrationError
 from sluice_components.evaluate.champion import compare_with_champion
 from sluice_components.evaluate.stage import _find_champion
@@ -22,7 +26,7 @@ from sluice_components.model_source import _use_registry
 from sluice_components.object_store import CHECKSUMS
 from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import open_model
-from sluice_components.project.config import Champion
+from sluice_components.project.checks import Champion
 from sluice_components.register.repair import repair_version
 from sluice_components.register.run_history import read_runs
 from sluice_components.register.stage import RegistryLocation, champion_reference, register

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from sluice_components.errors import ModelServerError
-from sluice_components.project.config import ServingTest
+from sluice_components.project.checks import ServingTest
 from sluice_components.serving_test.cases import build_cases
 from sluice_components.serving_test.load import Response, send_load
 from sluice_components.serving_test.server import serve_package

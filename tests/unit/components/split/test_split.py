@@ -6,15 +6,14 @@ from sklearn.model_selection import GroupShuffleSplit
 from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import LeakageError, SourceError, TargetError
 from sluice_components.owners import identify_owners
-from sluice_components.project.config import (
+from sluice_components.project.config import Window
+from sluice_components.project.split import (
     GroupedSplit,
     RandomSplit,
     StratifiedSplit,
-    Target,
-    Task,
     TemporalSplit,
-    Window,
 )
+from sluice_components.project.target import Target, Task
 from sluice_components.split.stage import SplitPlan, split
 from support.messages import raises
 

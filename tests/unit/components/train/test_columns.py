@@ -12,7 +12,8 @@ import pytest
 from pydantic import ValidationError
 from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Estimator, Features, Scaling, Unseen
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features, Scaling, Unseen
 from sluice_components.train.preprocessing import DENSE_CATEGORIES
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES

@@ -12,7 +12,8 @@ from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.evaluation_report import ChampionResult, FeatureSelection
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Features, OwnFunction, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.features import Features, OwnFunction
 from sluice_components.train.stage import drop_features, train_plain
 from sluice_package.package import ModelPackage
 from sluice_pipelines.train import build_arguments

@@ -5,7 +5,8 @@ import pytest
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ProjectError
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Estimator, Features
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from support.data.training_rows import FEATURES, TARGET, fitted, trips
 from support.messages import raises
 

@@ -11,7 +11,8 @@ from sluice_components.evaluate.champion import load_champion
 from sluice_components.model_file import dump_model
 from sluice_components.model_inputs import select_inputs
 from sluice_components.personal import mark_personal
-from sluice_components.project.config import OwnFunction, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.features import OwnFunction
 from sluice_components.project.load import load_project
 from sluice_package.schema import Column
 from sluice_package.verify import verify

@@ -8,7 +8,7 @@ import pandas as pd
 import pytest
 from sklearn.compose import ColumnTransformer
 from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 from sluice_components.train.preprocessing import DENSE_CATEGORIES
 from support.data.training_rows import FEATURES, TARGET, estimator, fitted, refusing, trips
 

@@ -8,7 +8,7 @@ import pytest
 from sluice_components.compile import compile_model
 from sluice_components.draft.known import is_prose
 from sluice_components.draft.sample import Sample
-from sluice_components.project.config import Features
+from sluice_components.project.features import Features
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table

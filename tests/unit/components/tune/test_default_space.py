@@ -4,7 +4,9 @@ import numpy as np
 import pandas as pd
 import pytest
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Estimator, Project, Task, Tune, as_parameter
+from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.estimator import Estimator, Tune
+from sluice_components.project.target import Task
 from sluice_components.project.validation import check_search
 from sluice_components.train.stage import train
 from sluice_components.tune.default_space import build_default_space

@@ -13,7 +13,10 @@ from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Candidate, Features, Metric, Tune, as_parameter
+from sluice_components.project.config import as_parameter
+from sluice_components.project.estimator import Candidate, Tune
+from sluice_components.project.features import Features
+from sluice_components.project.metrics import Metric
 from sluice_components.tune.division import divide_search
 from sluice_components.tune.findings import read_findings
 from sluice_components.tune.proposals import build_proposals

@@ -3,7 +3,8 @@ import pytest
 from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import UNREADABLE, Source
+from sluice_components.project.config import UNREADABLE
+from sluice_components.project.source import Source
 from sluice_components.validate.pandera_schema import MISSING
 from sluice_components.validate.report import format_report
 from sluice_components.validate.stage import validate

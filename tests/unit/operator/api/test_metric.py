@@ -1,7 +1,7 @@
 """Metrics: their supported comparisons and their defaults."""
 
 import pytest
-from sluice.services.hypotheses import describe_harm, describe_safety
+from sluice.services.rollouts.hypotheses import describe_harm, describe_safety
 from sluice_core.api.load import parse
 from sluice_core.api.metric import COMPARISONS, COVERAGE_METRICS, LABEL_METRICS, METRICS, Family
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 from sluice.services.history.outcome import find_outcome
-from sluice.services.rollout_view import build_view
-from sluice.services.rollouts import Snapshot
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.view import build_view
 from sluice_cli.rollout_view import render_rollout
 from sluice_cli.rollouts import ROLLED_BACK, exit_code
 from sluice_core.api.v1alpha1 import Metric

@@ -3,9 +3,9 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from sluice.services.installation.target import Target
 from sluice.services.predict.local import resolve_model
 from sluice.services.predict.settings import ModelSettings
-from sluice.services.target import Target
 from sluice_components.predict.clearance import check_clearance
 from sluice_components.predict.errors import UnapprovedModelError
 from sluice_core.phase import Phase

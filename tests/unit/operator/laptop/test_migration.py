@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from sluice.services.home import open_home
-from sluice.services.rollout_view import build_view
+from sluice.services.installation.home import open_home
+from sluice.services.rollouts.view import build_view
 from sluice_core.errors import SpecError
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import ActionVerb

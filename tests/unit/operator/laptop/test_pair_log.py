@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from sluice.services.history.explain import format_outcome
 from sluice.services.history.source import _attempt_from_home
-from sluice.services.rollout_view import build_view
+from sluice.services.rollouts.view import build_view
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
 from sluice_core.tally import Tally, TallyQuery

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sluice.services.rollout_view import build_view
+from sluice.services.rollouts.view import build_view
 from sluice_core.phase import Phase
 from sluice_core.types import UserTraffic
 from sluice_operator.laptop.controller import Controller

@@ -17,8 +17,8 @@ import pyarrow.parquet as pq
 from deltalake import DeltaTable
 from deltalake.exceptions import DeltaError, TableNotFoundError
 from pyarrow.fs import FileType
+from sluice_base.masking import hide_passwords
 
-from sluice_components.credentials import hide_passwords
 from sluice_components.errors import SourceError
 from sluice_components.ingest.kinds.delta_vectors import read_deleted
 from sluice_components.ingest.listing import LakeTable, Listing, LogEntry, normalize_address

@@ -11,7 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
+
 from sluice_components.errors import SourceError
 from sluice_components.ingest.kinds import files
 from sluice_components.ingest.listing import Listing

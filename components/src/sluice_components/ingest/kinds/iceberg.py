@@ -32,9 +32,10 @@ from pyiceberg.table.refs import SnapshotRefType
 from pyiceberg.table.snapshots import Snapshot
 from pyiceberg.transforms import IdentityTransform
 from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
+from sluice_base.masking import hide_passwords
 from typing_extensions import override
 
-from sluice_components.credentials import fill_variables, hide_passwords
+from sluice_components.credentials import fill_variables
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.folder_tree import FolderTree
 from sluice_components.ingest.listing import LakeTable, Listing, LogEntry, normalize_address

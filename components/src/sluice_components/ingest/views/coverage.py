@@ -15,7 +15,7 @@ from sluice_components.ingest.views.events import name_view
 from sluice_components.project.source import Source
 
 
-def require_matches(  # noqa: PLR0913 - the view, and the tables of `build_history`
+def require_matches(
     session: SqlSession, source: Source, spec: ViewSpec, *, rows: str, events: str, time: str | None
 ) -> None:
     """Require that some row has a key with events, at a time when they can be visible.

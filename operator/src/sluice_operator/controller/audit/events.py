@@ -11,13 +11,14 @@ from datetime import datetime
 from typing import Final
 
 from pydantic import ValidationError
+from sluice_base.masking import hide_passwords
 from sluice_core.api.approval import ApprovalDecision
 from sluice_core.api.governance import PolicySpec
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import generation
 from sluice_core.phase import IDLE_PHASES
-from sluice_core.text import format_message, hide_passwords
+from sluice_core.text import format_message
 from sluice_core.types import Revision
 from sluice_kube.interface import Plain
 from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of

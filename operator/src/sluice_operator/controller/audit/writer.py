@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
+from sluice_base.backoff import compute_backoff
 from sluice_core.controller.metadata import is_deleted
 from sluice_core.text import format_count, format_message
 from sluice_kube.errors import SluiceError
@@ -311,8 +312,10 @@ class AuditWriter:
             lane.failures = lane.failures + 1 if problem else 0
             if problem:
                 _drop_excess(lane)
-                wait = FIRST_RETRY_SECONDS * 2.0 ** min(lane.failures - 1, 10)
-                self._queue.add((namespace, ""), min(wait, LONGEST_RETRY_SECONDS))
+                wait = compute_backoff(
+                    lane.failures, first=FIRST_RETRY_SECONDS, longest=LONGEST_RETRY_SECONDS
+                )
+                self._queue.add((namespace, ""), wait)
             elif lane.pending or lane.is_governed:
                 self._queue.add((namespace, ""), 0 if lane.pending else PROBE_SECONDS)
             is_changed = has_news or problem != before

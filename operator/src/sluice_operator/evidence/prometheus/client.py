@@ -12,9 +12,9 @@ from email.utils import parsedate_to_datetime
 from typing import Final
 
 import httpx
-from sluice_core.text import hide_passwords
+from sluice_base.masking import hide_passwords
+from sluice_base.network import find_proxy, format_proxy
 from sluice_kube.error_response import parse_retry_after
-from sluice_ledger.network import find_proxy, format_proxy
 
 from sluice_operator.evidence.prometheus.counters import LOOKBACK, Labels, Series, is_count
 from sluice_operator.evidence.prometheus.response import (

@@ -24,9 +24,9 @@ from pydantic import (
     Field,
     model_validator,
 )
+from sluice_base.errors import InvalidValueError
+from sluice_base.masking import hide_passwords
 from sluice_core.controller.settings import StringList
-from sluice_core.errors import InvalidValueError
-from sluice_core.text import hide_passwords
 
 from sluice_operator.evidence.prometheus.response import PrometheusAwayError
 

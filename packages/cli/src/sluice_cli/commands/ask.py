@@ -4,14 +4,14 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands.rollout import NameArgument
 from sluice_cli.options import Output, OutputOption, parse_pairs, with_target_excluding
 
 
 @with_target_excluding("url")
-def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def ask(  # noqa: PLR0913 - each is an option of the command
     target: Target,
     name: NameArgument,
     table: Annotated[
@@ -86,7 +86,13 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
     Prints each row's file and line, the prediction, its confidence or interval, and the revision
     that served it.
     """
-    from sluice.services.ask import Question, ask_model, format_cells, require_answers, to_dict
+    from sluice.services.serving.ask import (
+        Question,
+        ask_model,
+        format_cells,
+        require_answers,
+        to_dict,
+    )
 
     from sluice_cli.output import print_json, print_text
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands import audit_questions
 from sluice_cli.commands.ledger import LedgerOption
@@ -20,7 +20,7 @@ ReasonOption = Annotated[str, typer.Option("--reason", help="the reason, which t
 
 @app.command()
 @with_target_excluding("ledger", "file")
-def verify(  # noqa: PLR0913 - each is an option of the command
+def verify(
     target: Target,
     *,
     file: Annotated[

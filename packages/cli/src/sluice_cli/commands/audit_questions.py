@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.ledger import LedgerOption
 from sluice_cli.options import (
@@ -79,7 +79,7 @@ def inventory(
 
 @app.command()
 @with_target_excluding("ledger")
-def at(  # noqa: PLR0913 - each is an option of the command
+def at(
     target: Target,
     time: Annotated[list[str], typer.Argument(help=f"a day or a moment, such as {_TIMES}")],
     *,
@@ -100,7 +100,7 @@ def at(  # noqa: PLR0913 - each is an option of the command
 
 @app.command()
 @with_target_excluding("ledger")
-def request(  # noqa: PLR0913 - each is an option of the command
+def request(
     target: Target,
     request_id: Annotated[str, typer.Argument(metavar="ID", help="the ID of the request")],
     *,
@@ -119,7 +119,7 @@ def request(  # noqa: PLR0913 - each is an option of the command
 
 @app.command("model")
 @with_target_excluding("ledger")
-def show_model(  # noqa: PLR0913 - each is an option of the command
+def show_model(
     target: Target,
     model: Annotated[str, typer.Argument(help=_MODEL)],
     *,
@@ -138,7 +138,7 @@ def show_model(  # noqa: PLR0913 - each is an option of the command
 
 @app.command()
 @with_target_excluding("ledger")
-def exceptions(  # noqa: PLR0913 - each is an option of the command
+def exceptions(
     target: Target,
     *,
     deployment: DeploymentOption = None,

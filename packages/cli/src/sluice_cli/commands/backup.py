@@ -124,7 +124,7 @@ def verify(
 
 
 @app.command()
-def restore(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def restore(
     location: LocationArgument,
     name: NameArgument,
     ledger: LedgerOption = "",

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 
 from sluice_cli.options import (
     Output,

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands.open_ui import wait_for_interrupt
 from sluice_cli.options import Output, OutputOption, with_target_excluding
@@ -48,7 +48,7 @@ def console(
     """
     import webbrowser
 
-    from sluice.services.local import check_workspace
+    from sluice.services.local.control import check_workspace
     from sluice_console.server import serve_console, tune_process
 
     from sluice_cli.output import print_json, print_progress

@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import ContextOption, KubeconfigOption, NamespaceOption
 
 
-def demo(  # noqa: PLR0913 - each is an option of the command
+def demo(
     project: Annotated[Path, typer.Argument(help="folder with a demo.yaml")] = Path(
         "examples/flights"
     ),

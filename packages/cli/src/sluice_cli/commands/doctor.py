@@ -9,7 +9,7 @@ from sluice.services.doctor.group import Group
 from sluice_cli.options import Output, OutputOption
 
 
-def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def doctor(
     namespace: Annotated[
         str, typer.Option("--namespace", "-n", help="namespace in which Sluice is installed")
     ] = "sluice",

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     Output,
@@ -45,7 +45,7 @@ RegistryOption = Annotated[
 
 @app.callback(invoke_without_command=True)
 @with_target
-def show_views(  # noqa: PLR0913, PLR0917 - the command's options
+def show_views(
     target: Target,
     line: typer.Context,
     file: FileOption = None,
@@ -134,7 +134,7 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
 
 @app.command()
 @with_target
-def get(  # noqa: PLR0913, PLR0917 - the command's options
+def get(
     target: Target,
     key: Annotated[
         list[str], typer.Argument(metavar="KEY=VALUE...", help="the entity, such as customer=42")
@@ -183,7 +183,7 @@ def forget(
 
 @app.command()
 @with_target
-def prune(  # noqa: PLR0913, PLR0917 - the command's options
+def prune(
     target: Target,
     unused_for: Annotated[
         str,
@@ -210,7 +210,7 @@ def prune(  # noqa: PLR0913, PLR0917 - the command's options
 
 @app.command()
 @with_target
-def export(  # noqa: PLR0913 - the command's options
+def export(
     target: Target,
     *,
     to: Annotated[

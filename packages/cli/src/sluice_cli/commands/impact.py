@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 from sluice.services.impact.change_kind import ChangeKind
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     Output,

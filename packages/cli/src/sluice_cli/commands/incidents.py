@@ -3,7 +3,7 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import (
     Output,
@@ -17,7 +17,7 @@ app = typer.Typer(help="List, inspect, acknowledge and close incidents.")
 
 
 def _complete_incident(context: typer.Context, incomplete: str) -> list[str]:
-    from sluice.services.completion import complete_incidents
+    from sluice.services.rollouts.completion import complete_incidents
 
     return complete_incidents(read_target(context), incomplete)
 

@@ -26,7 +26,7 @@ def create(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Create a key pair in FILE and FILE.pub, and print its entry for a GovernancePolicy."""
-    from sluice.services.keys import create_key
+    from sluice.services.packages.keys import create_key
 
     from sluice_cli.output import print_progress
     from sluice_cli.stages import print_key
@@ -44,7 +44,7 @@ def show(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Print the public key as an entry for spec.keys of a GovernancePolicy."""
-    from sluice.services.keys import show_key
+    from sluice.services.packages.keys import show_key
 
     from sluice_cli.stages import print_key
 

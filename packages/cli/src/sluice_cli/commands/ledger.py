@@ -3,7 +3,7 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import with_target_excluding
 
@@ -39,7 +39,7 @@ CONTRADICTED = 2
 
 @app.command()
 @with_target_excluding("ledger")
-def label(  # noqa: PLR0913 - each is an option of the command
+def label(
     target: Target,
     file: Annotated[
         str,
@@ -64,8 +64,8 @@ def label(  # noqa: PLR0913 - each is an option of the command
     label is not a class of any revision, only that label is rejected and reported. The exit code is
     then 1.
     """
-    from sluice.services.file_submission import submit_labels
-    from sluice.services.outcome_files import read_labels
+    from sluice.services.labels.file_submission import submit_labels
+    from sluice.services.labels.outcome_files import read_labels
 
     from sluice_cli.output import print_text
 
@@ -94,8 +94,8 @@ def event(
     The table can be a file, folder, glob pattern or URL, in any format that training reads. If a
     line cannot be parsed, the whole file is rejected.
     """
-    from sluice.services.file_submission import submit_events
-    from sluice.services.outcome_files import read_events
+    from sluice.services.labels.file_submission import submit_events
+    from sluice.services.labels.outcome_files import read_events
 
     from sluice_cli.output import print_text
 

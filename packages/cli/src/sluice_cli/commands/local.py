@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import HOME, Target, format_hint
+from sluice.services.installation.target import HOME, Target, format_hint
 
 from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
 
@@ -19,7 +19,7 @@ def _parse_host(typed: str) -> str:
         raise typer.BadParameter(f"{typed!r} is not an IP address; {advice}") from None
 
 
-def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def up(
     home: HomeOption = HOME,
     port: Annotated[int, typer.Option(help="port for prediction requests")] = 9000,
     workspace: WorkspaceOption = Path("build/sluice"),
@@ -44,11 +44,11 @@ def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
 ) -> None:
     """Start Envoy, a model server per revision, the rollout controller and the monitor locally."""
     if foreground:
-        from sluice.services.local_server import serve
+        from sluice.services.server.process import serve
 
         serve(home, port, workspace, metrics_port, host)
         return
-    from sluice.services.local import start
+    from sluice.services.local.control import start
 
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
@@ -56,7 +56,7 @@ def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
 
 def down(home: HomeOption = HOME) -> None:
     """Stop everything that `sluice up` started. Rollout state and evidence are kept on disk."""
-    from sluice.services.local import stop
+    from sluice.services.local.control import stop
 
     _print("Sluice has stopped" if stop(home) else f"{home}: Sluice is not running")
 
@@ -75,16 +75,16 @@ def apply(
     from sluice.services.approvals.attach import attach_to_deployments
 
     if target.is_cluster:
-        from sluice.services.cluster.apply import apply_file
+        from sluice.services.installation.cluster.apply import apply_file
 
         target, deployments = apply_file(file, target, lambda name: _print(f"{name} applied"))
         attach_to_deployments(target, deployments)
         for name in deployments:
             _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
         return
-    from sluice.services import local
-    from sluice.services.home import report_new_home
-    from sluice.services.object_names import DEPLOYMENT
+    from sluice.services.installation.home import report_new_home
+    from sluice.services.installation.object_names import DEPLOYMENT
+    from sluice.services.local import control as local
 
     with report_new_home(target):
         names = local.apply_file(file, target.home)
@@ -105,11 +105,11 @@ def delete(
 ) -> None:
     """Delete a ModelDeployment (its routes first, then its servers) or another applied object."""
     if target.is_cluster:
-        from sluice.services.cluster import apply as cluster
+        from sluice.services.installation.cluster import apply as cluster
 
         _print(cluster.delete_object(name, target))
         return
-    from sluice.services.local import delete_object
+    from sluice.services.local.control import delete_object
 
     _print(delete_object(name, target.home))
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output, OutputOption, complete_deployment, with_target
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import HOME
+from sluice.services.installation.target import HOME
 
 from sluice_cli.options import HomeOption, Output, OutputOption, read_target
 

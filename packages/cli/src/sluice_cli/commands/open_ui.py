@@ -6,8 +6,8 @@ from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
-from sluice.services.component import PORTS, Component
-from sluice.services.target import Target
+from sluice.services.installation.component import PORTS, Component
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output, OutputOption, with_target_excluding
 
@@ -37,7 +37,7 @@ def open_components(
     """
     if port is not None and component is None:
         raise typer.BadParameter("--port requires a component, as in: sluice open mlflow")
-    from sluice.services.cluster.forwarding import forward_ports
+    from sluice.services.installation.cluster.forwarding import forward_ports
 
     from sluice_cli.output import console, print_json, print_progress
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     Output,
@@ -30,7 +30,7 @@ _RegistryOption = Annotated[
 
 def _complete_model(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered version. The shell completes folder names."""
-    from sluice.services.runs import complete_versions  # slow to import
+    from sluice.services.training.runs import complete_versions  # slow to import
 
     if read_target(context).is_cluster:
         return []
@@ -203,7 +203,7 @@ def verify_package(
 
 @app.command("sign")
 @with_target_excluding("workspace", "registry", home=False)
-def sign_package(  # noqa: PLR0913 - each is an option of the command
+def sign_package(
     target: Target,
     model: ModelArgument,
     *,
@@ -225,8 +225,8 @@ def sign_package(  # noqa: PLR0913 - each is an option of the command
     _require_registered(target, model)
     from dataclasses import asdict
 
+    from sluice.services.installation.registry_access import open_registry
     from sluice.services.packages.signing import sign_model
-    from sluice.services.registry_access import open_registry
 
     from sluice_cli.stages import print_result
 
@@ -247,8 +247,8 @@ def print_bom(
 ) -> None:
     """Print a package's CycloneDX bill of materials. The output is always JSON."""
     _require_registered(target, model)
+    from sluice.services.installation.registry_access import open_registry
     from sluice.services.packages.bom import describe_model
-    from sluice.services.registry_access import open_registry
 
     from sluice_cli.output import print_json
 
@@ -258,7 +258,7 @@ def print_bom(
 
 @app.command("repair")
 @with_target_excluding("workspace", "registry", home=False)
-def repair_package(  # noqa: PLR0913 - each is an option of the command
+def repair_package(
     target: Target,
     model: Annotated[
         str,
@@ -280,7 +280,7 @@ def repair_package(  # noqa: PLR0913 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Restore the damaged package of a registered version from intact copies of its files."""
-    from sluice.services.registry_access import open_registry
+    from sluice.services.installation.registry_access import open_registry
 
     from sluice_cli.package import repair_and_print
 
@@ -298,7 +298,7 @@ def _require_registered(target: Target, model: str) -> None:
 
 @app.command("export")
 @with_target_excluding("workspace", "registry", home=False)
-def export_package(  # noqa: PLR0913 - each is an option of the command
+def export_package(
     target: Target,
     model: ModelArgument,
     *,
@@ -316,7 +316,7 @@ def export_package(  # noqa: PLR0913 - each is an option of the command
     if not edge:
         raise typer.BadParameter("no export format specified; pass --edge")
     _require_registered(target, model)
-    from sluice.services.registry_access import open_registry
+    from sluice.services.installation.registry_access import open_registry
 
     from sluice_cli.package import export_and_print
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import (
     HostOption,
@@ -27,7 +27,7 @@ BatchOption = Annotated[
 
 @app.command("compile")
 @with_target_excluding(home=False)
-def compile_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def compile_pipeline(
     target: Target,
     file: ProjectOption = Path("sluice.yaml"),
     settings: SettingsOption = None,
@@ -78,7 +78,7 @@ def upload_raw_data(
 
 @app.command("schedule")
 @with_target_excluding(home=False)
-def schedule_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def schedule_pipeline(
     target: Target,
     cron: Annotated[
         str, typer.Argument(help="minute hour day month weekday in UTC, such as '30 4 * * 1'")
@@ -108,7 +108,7 @@ def schedule_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the comm
 
 @app.command("schedules")
 @with_target_excluding(home=False)
-def list_schedules(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def list_schedules(
     target: Target,
     name: BatchOption = "",
     file: ProjectOption = Path("sluice.yaml"),
@@ -144,7 +144,7 @@ def unschedule_pipeline(
     host: HostOption = "",
 ) -> None:
     """Delete the project's schedules. Active runs continue."""
-    from sluice.services.text import format_count
+    from sluice.services.messages.text import format_count
     from sluice.services.training.installation import resolve_options
     from sluice.services.training.remote import PipelineOptions, delete_schedules
 

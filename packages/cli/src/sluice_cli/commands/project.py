@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 from sluice.services.ci.provider import Provider
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import (
     ContextOption,
@@ -21,7 +21,7 @@ from sluice_cli.options import (
 )
 
 
-def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def init(
     name: Annotated[
         str | None,
         typer.Argument(help="name of the model; optional with --ci for an existing project"),

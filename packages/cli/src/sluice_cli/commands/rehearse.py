@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.installation.target import Target
 from sluice.services.rehearse.choices import (
     DEFAULT_CANDIDATES,
     ERROR_RATE,
@@ -11,7 +12,6 @@ from sluice.services.rehearse.choices import (
     SLOW_RATE,
     Profile,
 )
-from sluice.services.target import Target
 
 from sluice_cli.options import Output, OutputOption, is_typed, with_target_excluding
 

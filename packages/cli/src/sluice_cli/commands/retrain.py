@@ -3,13 +3,13 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output, OutputOption, complete_deployment, with_target
 
 
 @with_target
-def retrain(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def retrain(
     target: Target,
     name: Annotated[
         str, typer.Argument(help="name of the ModelDeployment", autocompletion=complete_deployment)

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands.ledger import CONTRADICTED, EncodingOption, ExitCodeOption, LedgerOption
 from sluice_cli.commands.open_ui import wait_for_interrupt
@@ -30,7 +30,7 @@ LimitOption = Annotated[
 
 @app.command("list")
 @with_target_excluding("ledger")
-def list_rows(  # noqa: PLR0913 - each is an option of the command
+def list_rows(
     target: Target,
     name: NameArgument,
     *,
@@ -114,7 +114,7 @@ def export(
 
 @app.command("import")
 @with_target_excluding("ledger")
-def import_file(  # noqa: PLR0913 - each is an option of the command
+def import_file(
     target: Target,
     file: Annotated[
         Path, typer.Argument(help="the completed table, or Label Studio's JSON or JSON-MIN export")

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.rollout_plan import plan
 from sluice_cli.options import (
@@ -47,7 +47,7 @@ ActionExitCodeOption = Annotated[
 
 @app.command()
 @with_target_excluding("workspace", home=False)
-def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def init(
     target: Target,
     name: Annotated[str, typer.Argument(help="a model that `sluice train` has registered")],
     file: Annotated[
@@ -66,8 +66,8 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     ] = None,
 ) -> None:
     """Create a ModelDeployment whose policy checks the quality of each new version."""
-    from sluice.services.deployment_file import write_deployment
-    from sluice.services.label_options import parse_label_options
+    from sluice.services.policy.deployment_file import write_deployment
+    from sluice.services.policy.label_options import parse_label_options
 
     labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
     typer.echo(
@@ -132,7 +132,7 @@ def replay(
 
 @app.command()
 @with_target
-def explain(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def explain(
     target: Target,
     name: NameArgument = "",
     at: Annotated[
@@ -152,7 +152,7 @@ def explain(  # noqa: PLR0913, PLR0917 - each is an option of the command
 def _request_action(
     target: Target, name: str, verb: str, reason: str, *, force: bool = False
 ) -> int:
-    from sluice.services.rollout_actions import request_action
+    from sluice.services.rollouts.actions import request_action
 
     from sluice_cli.rollouts import report_result
 
@@ -202,7 +202,7 @@ def accept(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Accept a candidate's trade-off, or keep a model whose promotion late labels contradict."""
-    from sluice.services.rollout_actions import request_action
+    from sluice.services.rollouts.actions import request_action
 
     from sluice_cli.rollouts import report_result
 

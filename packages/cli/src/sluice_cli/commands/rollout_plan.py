@@ -4,13 +4,13 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target_excluding
 
 
 @with_target_excluding("workspace")
-def plan(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def plan(
     target: Target,
     file: Annotated[Path, typer.Option("--file", "-f", help="a ModelDeployment")],
     rate: Annotated[
@@ -26,9 +26,9 @@ def plan(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Show the steps and gates of a ModelDeployment file, and forecast the time to a verdict."""
-    from sluice.services.durations import parse_label_delay
-    from sluice.services.plan import plan_file
-    from sluice.services.plan_forecast import LabelTraffic
+    from sluice.services.messages.durations import parse_label_delay
+    from sluice.services.policy.plan import plan_file
+    from sluice.services.policy.plan_forecast import LabelTraffic
 
     from sluice_cli.plan import show_plans
 

@@ -3,7 +3,7 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     Output,
@@ -16,7 +16,7 @@ from sluice_cli.options import (
 
 def _complete_run(context: typer.Context, incomplete: str) -> list[str]:
     """Complete the ID of a run."""
-    from sluice.services.runs import complete_runs  # slow to import
+    from sluice.services.training.runs import complete_runs  # slow to import
 
     if read_target(context).is_cluster:
         return []
@@ -24,7 +24,7 @@ def _complete_run(context: typer.Context, incomplete: str) -> list[str]:
 
 
 @with_target_excluding("workspace", home=False)
-def runs(  # noqa: PLR0913, PLR0917 - each is an option of the command
+def runs(
     target: Target,
     first: Annotated[
         str,
@@ -53,7 +53,7 @@ def runs(  # noqa: PLR0913, PLR0917 - each is an option of the command
         raise typer.BadParameter(
             "specify two runs to compare, one run with --trials, or none to list all runs"
         )
-    from sluice.services.registry_access import open_registry
+    from sluice.services.installation.registry_access import open_registry
 
     from sluice_cli.runs import compare_runs, list_runs, list_trials
 

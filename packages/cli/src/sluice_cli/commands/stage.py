@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, HOME, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
 from sluice_cli.commands.package import ModelArgument
 from sluice_cli.commands.rollout import NameArgument
@@ -25,7 +25,7 @@ def attest(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Submit a package's evaluation and signatures as ModelAttestations."""
-    from sluice.services.attestations import attest_model
+    from sluice.services.approvals.attestations import attest_model
 
     from sluice_cli.stages import print_result
 
@@ -57,7 +57,7 @@ def export(
 
 @app.command()
 @with_target_excluding()
-def verify(  # noqa: PLR0913 - each is an option of the command
+def verify(
     target: Target,
     file: Annotated[Path, typer.Argument(help="statement from `sluice stage export`")],
     *,

@@ -3,13 +3,13 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target
 
 
 @with_target
-def gc(  # noqa: PLR0913 - each is an option of the command
+def gc(
     target: Target,
     *,
     older_than: Annotated[
@@ -35,7 +35,7 @@ def gc(  # noqa: PLR0913 - each is an option of the command
     Deployed and aliased models, files that are in use, and the audit log are never deleted.
     """
     from sluice.services.backup.streams import format_size
-    from sluice.services.garbage import collect_garbage, parse_age
+    from sluice.services.erasure.garbage import collect_garbage, parse_age
 
     from sluice_cli.output import print_json, print_text
 
@@ -70,8 +70,8 @@ def retention(
 
     `sluice up` deletes older records every hour, and `sluice gc` deletes them at once.
     """
-    from sluice.services.retention import get_retention, set_retention
-    from sluice.services.text import format_count
+    from sluice.services.local.retention import get_retention, set_retention
+    from sluice.services.messages.text import format_count
 
     from sluice_cli.output import print_json, print_text
 

@@ -3,7 +3,7 @@
 from typing import Annotated
 
 import typer
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands.rollout import NameArgument
 from sluice_cli.options import Output, OutputOption, read_target, with_target
@@ -12,7 +12,7 @@ app = typer.Typer(help="Create, list and revoke a deployment's API tokens.", no_
 
 
 def _complete_client(context: typer.Context, incomplete: str) -> list[str]:
-    from sluice.services.tokens import complete_clients
+    from sluice.services.serving.tokens import complete_clients
 
     return complete_clients(read_target(context), context.params.get("name") or "", incomplete)
 
@@ -29,7 +29,7 @@ def create(
     target: Target, name: NameArgument, client: ClientArgument, output: OutputOption = Output.TEXT
 ) -> None:
     """Create and print a token for a client. Only its digest is stored."""
-    from sluice.services.tokens import create_token
+    from sluice.services.serving.tokens import create_token
 
     from sluice_cli.tokens import print_created
 
@@ -40,7 +40,7 @@ def create(
 @with_target
 def show_tokens(target: Target, name: NameArgument, output: OutputOption = Output.TEXT) -> None:
     """List the client, ID and creation time of each token."""
-    from sluice.services.tokens import list_tokens
+    from sluice.services.serving.tokens import list_tokens
 
     from sluice_cli.tokens import print_tokens
 
@@ -59,7 +59,7 @@ def revoke(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Revoke a client's tokens."""
-    from sluice.services.tokens import revoke_tokens
+    from sluice.services.serving.tokens import revoke_tokens
 
     from sluice_cli.tokens import print_revoked
 

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     Output,
@@ -17,7 +17,7 @@ from sluice_cli.options import (
 
 def _complete_version(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered model version."""
-    from sluice.services.runs import complete_versions  # slow to import
+    from sluice.services.training.runs import complete_versions  # slow to import
 
     if read_target(context).is_cluster:
         return []
@@ -41,8 +41,8 @@ def verify(
 ) -> None:
     """Reproduce a model from its record, and report the first step whose result differs."""
     from rich.markup import escape
-    from sluice.services.registry_access import open_registry
-    from sluice.services.verification import verify_model
+    from sluice.services.installation.registry_access import open_registry
+    from sluice.services.training.verification import verify_model
 
     from sluice_cli.output import console, err_console, print_json, print_line
     from sluice_cli.training import show_steps_on

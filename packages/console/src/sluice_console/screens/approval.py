@@ -5,7 +5,6 @@ from http import HTTPStatus
 from typing import Final, Literal
 
 from fastapi import APIRouter, Response
-from sluice.services.access import VIEW_DEPLOYMENTS
 from sluice.services.approvals import comparison
 from sluice.services.approvals.decisions import (
     check_digests,
@@ -20,8 +19,9 @@ from sluice.services.approvals.sheet import (
     describe_result,
     name_condition,
 )
-from sluice.services.error_messages import KNOWN_ERRORS
-from sluice.services.target import Target
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.installation.target import Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 
 from sluice_console.problems import Problem, RefusalError, describe_error, try_backend
 from sluice_console.rendering import build_link
@@ -63,7 +63,7 @@ def show_approval(
 
 
 @router.api_route("/{verb}", methods=["GET", "POST"])
-def decide(  # noqa: PLR0913, PLR0917 - each is a part of the address
+def decide(
     visit: CurrentVisit,
     namespace: str,
     name: str,

@@ -19,7 +19,7 @@ from sluice.services.audit_trail.browsing import (
 )
 from sluice.services.audit_trail.times import parse_period, parse_range
 from sluice.services.audit_trail.trail import AuditSource
-from sluice.services.notices import Listener, listen
+from sluice.services.messages.notices import Listener, listen
 
 from sluice_console.problems import Problem, RefusalError
 from sluice_console.visit import CurrentVisit, Visit

@@ -4,7 +4,7 @@ from functools import partial
 from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
-from sluice.services.access import LIST_DEPLOYMENTS
+from sluice.services.installation.access import LIST_DEPLOYMENTS
 
 from sluice_console.paging import select_page
 from sluice_console.problems import Problem

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
-from sluice.services.access import VIEW_DEPLOYMENTS
 from sluice.services.audit_trail.browsing import READ_AUDIT_LOG, archive_dossier, confine
 from sluice.services.audit_trail.releases import Version, add_logged_past, read_releases
 from sluice.services.audit_trail.version_metrics import (
@@ -18,8 +17,9 @@ from sluice.services.audit_trail.version_metrics import (
     read_registry_metrics,
 )
 from sluice.services.audit_trail.wording import Wording
-from sluice.services.notices import Listener, listen
-from sluice.services.rollouts import open_rollouts
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.messages.notices import Listener, listen
+from sluice.services.rollouts.status import open_rollouts
 from sluice_ui.charts import Chart, Line
 
 from sluice_console.problems import Problem, try_backend

@@ -5,12 +5,12 @@ from http import HTTPStatus
 from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Response
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.notices import Listener, listen
 from sluice.services.monitor import incidents
 from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.report import HELPERS
 from sluice.services.monitor.view import is_down
-from sluice.services.notices import Listener, listen
 
 from sluice_console.paging import select_page
 from sluice_console.problems import RefusalError, describe_error

@@ -3,8 +3,8 @@
 from http import HTTPStatus
 
 from fastapi import APIRouter, Response
-from sluice.services.access import VIEW_DEPLOYMENTS
-from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.monitor import retraining
 from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.report import HELPERS, collect_findings

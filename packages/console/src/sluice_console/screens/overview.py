@@ -5,9 +5,9 @@ from functools import partial
 from typing import Final
 
 from fastapi import APIRouter, Response
-from sluice.services.access import LIST_DEPLOYMENTS
 from sluice.services.demo.workspace import is_demo_running
-from sluice.services.kept_lists import MIN_OBJECTS
+from sluice.services.installation.access import LIST_DEPLOYMENTS
+from sluice.services.installation.kept_lists import MIN_OBJECTS
 from sluice.services.overview.attention import Finding
 from sluice.services.overview.listing import read_overview
 
@@ -21,7 +21,7 @@ ROWS_PER_PAGE: Final = 50
 
 
 @router.get("/")
-def show_overview(  # noqa: PLR0913, PLR0917 - each is a parameter of the address
+def show_overview(
     visit: CurrentVisit,
     namespace: str = "",
     q: str = "",

@@ -9,7 +9,7 @@ from threading import Lock
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Depends, Response
-from sluice.services.notices import Listener, listen
+from sluice.services.messages.notices import Listener, listen
 from sluice.services.review.labelling import (
     CONFLICTS,
     LABEL_REVIEWS,
@@ -20,7 +20,7 @@ from sluice.services.review.labelling import (
     open_namespace_queue,
 )
 from sluice.services.review.queue import ReviewQueue
-from sluice.services.rollouts import open_rollouts
+from sluice.services.rollouts.status import open_rollouts
 
 from sluice_console.problems import Problem, try_backend
 from sluice_console.rendering import build_link

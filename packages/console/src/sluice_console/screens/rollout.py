@@ -7,8 +7,7 @@ from http import HTTPStatus
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Response
-from sluice.services.access import VIEW_DEPLOYMENTS
-from sluice.services.rollout_actions import ActionResult
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
 from sluice.services.rollout_page.offers import (
     COMMANDS,
     MAX_REASON,
@@ -21,6 +20,7 @@ from sluice.services.rollout_page.offers import (
 )
 from sluice.services.rollout_page.page import read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import explain_moment
+from sluice.services.rollouts.actions import ActionResult
 from sluice_ui.formats import to_datetime
 
 from sluice_console.problems import RefusalError
@@ -104,7 +104,7 @@ def submit_action(visit: CurrentVisit, namespace: str, name: str, key: str, seen
     return visit.redirect(build_link("deployments", namespace, name), *_describe_result(result))
 
 
-def _render_confirmation(  # noqa: PLR0913, PLR0917 - the parts of the address
+def _render_confirmation(
     visit: Visit, namespace: str, name: str, key: str, seen: Binding, error: Exception | str
 ) -> Response:
     target, offer = visit.require(VIEW_DEPLOYMENTS, namespace, name), None

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 import yaml
 from pydantic import BaseModel, ValidationError
 from pydantic.alias_generators import to_camel
+from sluice_base.errors import InvalidValueError
 
 from sluice_core.api.access import HTTPS_URL
 from sluice_core.api.approval import ModelApproval
@@ -26,7 +27,7 @@ from sluice_core.api.v1alpha1 import (
 )
 from sluice_core.api.validation.governance import GovernanceObject, validate_governance
 from sluice_core.api.validation.validate import validate_gates, validate_spec
-from sluice_core.errors import InvalidValueError, Problem, SpecError
+from sluice_core.errors import Problem, SpecError
 
 _T = TypeVar("_T", bound=BaseModel)
 _DEPENDENT_ERROR = "default_factory_not_called"

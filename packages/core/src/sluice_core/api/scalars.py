@@ -6,11 +6,9 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, WithJsonSchema
 from pydantic_core.core_schema import ValidationInfo
+from sluice_base import durations
+from sluice_base.errors import InvalidValueError
 
-from sluice_core.errors import InvalidValueError
-
-_UNITS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
 DURATION = r"^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$"
 """Allows only whole milliseconds, so that durations round-trip without loss."""
 DURATION_LENGTH = 20
@@ -31,6 +29,8 @@ URI = r"^([a-z][a-z0-9+.-]*://|models:/)."
 def parse_duration(text: Any) -> timedelta:
     """Parse a Go-style duration such as `1h30m`, `90s` or `500ms`.
 
+    Days and weeks are not allowed, because the API server's rules (CEL) cannot read them.
+
     Raises:
         ValueError: The text is not a valid duration. The message gives an example.
 
@@ -45,7 +45,7 @@ def parse_duration(text: Any) -> timedelta:
         raise InvalidValueError(
             f"{text!r} is not a valid duration; {remedy}", code="InvalidDuration"
         )
-    span = timedelta(seconds=sum(float(n) * _UNITS[unit] for n, unit in _PART.findall(text)))
+    span = durations.parse_duration(text)
     if span > LONGEST:
         raise InvalidValueError(
             f"{text} is longer than a year; use at most 8760h", code="DurationTooLong"

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from uuid import uuid4
 
+from sluice_base.times import format_micro_timestamp
 from sluice_kube.errors import AlreadyExistsError, ClusterError, ConflictError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import LEASE, Object, resource_version
@@ -238,7 +239,7 @@ def with_holder(lease: Object, holder: str) -> Plain:
 
 def _times(*, is_new: bool) -> Plain:
     """Return the Lease's duration and timestamps. The timestamps are informational only."""
-    now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    now = format_micro_timestamp(datetime.now(UTC))
     taken = {"acquireTime": now} if is_new else {}
     return {"leaseDurationSeconds": int(DURATION_SECONDS), "renewTime": now, **taken}
 

@@ -5,9 +5,10 @@ import logging
 import sys
 from datetime import UTC, datetime
 
+from sluice_base.masking import hide_passwords
 from typing_extensions import override
 
-from sluice_core.text import LineFormatter, hide_passwords
+from sluice_core.text import LineFormatter
 
 FACTS = ("namespace", "deployment")
 """The structured log fields that identify a ModelDeployment."""

@@ -11,8 +11,9 @@ from pydantic import (
     Field,
     ValidationError,
 )
+from sluice_base.errors import InvalidValueError
 
-from sluice_core.errors import InvalidValueError, SpecError
+from sluice_core.errors import SpecError
 
 
 def split_list(text: object) -> object:

@@ -29,7 +29,7 @@ def select_policies(policies: Iterable[Policy], namespace: str) -> tuple[Policy,
     return tuple(sorted((one for one in policies if _matches(one, namespace)), key=_get_name))
 
 
-def assess(  # noqa: PLR0913, PLR0917 - independent facts, which every caller must supply
+def assess(  # noqa: PLR0913 - independent facts, which every caller must supply
     policies: Iterable[Policy],
     namespace: str,
     name: str,

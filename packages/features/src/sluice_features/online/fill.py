@@ -29,7 +29,7 @@ MAX_VALUE_BYTES = 32 * 2**20
 """The limit for one key, whose whole value is transferred by every read."""
 
 
-def fill_store(  # noqa: PLR0913 - the last two are keywords
+def fill_store(
     store: OnlineStore,
     session: SqlSession,
     table: str,

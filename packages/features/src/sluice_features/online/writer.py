@@ -27,7 +27,7 @@ def read_clock() -> int:
     return time.time_ns() // 1000
 
 
-def write_view(  # noqa: PLR0913 - half are keywords
+def write_view(
     backend: Backend,
     status: ViewStatus,
     batches: Iterable[tuple[Sequence[bytes], Sequence[bytes]]],

@@ -25,7 +25,7 @@ _FEATURE_BYTES: Final = 16
 _MAX_BUCKETS: Final = 1000
 
 
-def prepare_history(  # noqa: PLR0913, PLR0917 - the session, and the arguments of `build_history`
+def prepare_history(
     session: SqlSession,
     specs: Sequence[ViewSpec],
     rows: str,

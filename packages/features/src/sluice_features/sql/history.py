@@ -16,7 +16,7 @@ from sluice_features.sql.windows import add_windows
 ROW: Final = "sluice:row"
 
 
-def build_history(  # noqa: PLR0913 - the views, three tables or columns, and two options
+def build_history(
     specs: Sequence[ViewSpec],
     rows: str,
     events: Sequence[str],

@@ -245,7 +245,7 @@ def _list_names(reference: Reference, column: str) -> list[str]:
     return list(dict.fromkeys([*reference.segments[column], OTHER, MISSING, ABSENT]))
 
 
-def _build_test(  # noqa: PLR0913, PLR0917 - `overall` is passed in so that it is computed once
+def _build_test(
     reference: Reference,
     evidence: Evidence,
     overall: Comparison,

@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from tempfile import gettempdir
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
 from sluice_core.api.trainingrun import TrainingState
 from sluice_pipelines.module_runner import fork_module_runner
 

@@ -6,13 +6,14 @@ Only the worst features have their own series, so cardinality does not grow with
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import product
 from typing import Final, Protocol
 
 from prometheus_client import CollectorRegistry, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
+from sluice_base.times import format_timestamp
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import NOT_PROVEN, SkewShares
 from sluice_core.controller.health import MOST_DEPLOYMENTS
@@ -181,7 +182,7 @@ def _list_skew(watched: Watched) -> Iterator[Sample]:
 
 
 def _format_time(moment: datetime | None) -> str:
-    return f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" if moment else ""
+    return format_timestamp(moment) if moment else ""
 
 
 def _clean(text: str) -> str:

@@ -3,21 +3,21 @@
 from collections.abc import Iterable
 from pathlib import Path
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
-from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError, ForbiddenError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_alias
 
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
-from sluice.services.governance_objects import create_record, list_policies
-from sluice.services.local import find_endpoint
-from sluice.services.notices import warn
-from sluice.services.rollout_wait import Model, list_stable_revisions
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.installation.governance_objects import create_record, list_policies
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.local.control import find_endpoint
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.notices import warn
+from sluice.services.rollouts.status import open_rollouts
+from sluice.services.rollouts.waiting import Model, list_stable_revisions
 
 
 def is_governed(rollouts: Rollouts, deployment: Object) -> bool:
@@ -66,8 +66,8 @@ def fetch_attestations(target: Target, model: Model, workspace: Path) -> list[At
 
 def build_from_package(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:
     """Build a model's attestations from its package, without loading the model."""
-    from sluice.services.attestations import build_attestations  # noqa: PLC0415 - slow to import
-    from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
+    from sluice.services.approvals.attestations import build_attestations  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
     endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
     with open_registry(target, (endpoint and endpoint.workspace) or workspace, None) as registry:
@@ -78,7 +78,7 @@ def submit(
     target: Target, rollouts: Rollouts, model: Model, specs: Iterable[AttestationSpec]
 ) -> bool:
     """Create the missing attestations, and return whether there were any. A failure only warns."""
-    from sluice.services.attestations import build_object  # noqa: PLC0415 - slow to import
+    from sluice.services.approvals.attestations import build_object  # noqa: PLC0415 - slow to import
 
     records = (ModelAttestation.model_validate(build_object(spec)) for spec in specs)
     try:

@@ -7,13 +7,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from sluice_base.masking import hide_passwords
 from sluice_components.evaluation_report import Z95, Comparison, Slice, wilson_interval
-from sluice_components.project.config import Metric, RegressionMetric, ServingMetric
+from sluice_components.project.metrics import Metric, RegressionMetric, ServingMetric
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.governance.evidence import METRICS, read_package_files
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
-from sluice_core.text import hide_passwords
 from sluice_package.layout import LINEAGE
 
 _SHOWN_SETTINGS: Final = ("target", "features", "estimator", "split", "seed")

@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 from uuid import uuid4
 
+from sluice_base.errors import InvalidValueError
 from sluice_core.api.approval import MAX_OVERRIDE, ApprovalDecision, ApprovalRole, ModelApproval
 from sluice_core.api.load import parse_governance
-from sluice_core.api.scalars import parse_duration
-from sluice_core.errors import InvalidValueError, SpecError
+from sluice_core.errors import SpecError
 from sluice_core.governance.approvals import REFUSALS
 from sluice_core.user import find_user
 from sluice_kube.errors import ForbiddenError
@@ -24,9 +24,10 @@ from sluice.services.approvals.requests import (
     read_subject,
 )
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult
-from sluice.services.governance_objects import create_record
-from sluice.services.rollouts import open_cluster
-from sluice.services.target import Target, format_hint
+from sluice.services.installation.governance_objects import create_record
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.durations import parse_option
+from sluice.services.rollouts.status import open_cluster
 
 _MAX_REASON: Final = 2048
 
@@ -44,7 +45,7 @@ class Intent:
     """The name of the last decision that the person saw. If set, a repeat is stored only once."""
 
 
-def parse_intent(  # noqa: PLR0913 - the options are keywords
+def parse_intent(
     target: Target,
     decision: str,
     *,
@@ -96,7 +97,7 @@ def _parse_lifetime(expires: str | timedelta | None, *, is_override: bool) -> ti
     if expires is None and not is_override:
         return None
     try:
-        lifetime = parse_duration(expires)
+        lifetime = parse_option(expires)
     except InvalidValueError as error:
         raise SpecError(f"--expires: {error}", code=error.code) from None
     if lifetime < timedelta(seconds=1):

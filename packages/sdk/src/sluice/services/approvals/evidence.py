@@ -6,18 +6,18 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.governance import TrustedKey
 from sluice_core.governance.evidence import METRICS, read_package_files, verify_attestations
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
-from sluice_core.text import hide_passwords
 from sluice_package.layout import LINEAGE, OBJECTIVE
 from sluice_package.objective import Objective
 
 from sluice.services.approvals.results import HOLDOUT, ModelEvidence
-from sluice.services.durations import format_seconds
-from sluice.services.rollout_wait import Model
+from sluice.services.messages.durations import format_seconds
+from sluice.services.rollouts.waiting import Model
 
 _SHORT_DIGEST = len("sha256:") + 12
 

@@ -5,16 +5,16 @@ from concurrent.futures import Future, wait
 from threading import Lock, Thread
 from typing import Final
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec
-from sluice_core.text import hide_passwords
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_version
 
 from sluice.errors import InvalidInputError, UnavailableError
 from sluice.services.approvals.attach import build_from_package
-from sluice.services.local import find_endpoint, find_workspace
-from sluice.services.rollout_wait import Model
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.local.control import find_endpoint, find_workspace
+from sluice.services.rollouts.waiting import Model
 
 WAIT_SECONDS: Final = 1.0
 """How long after the start of a read its callers wait for it."""

@@ -39,17 +39,17 @@ from sluice_operator.rollout.objective import choose_objective
 from sluice.services.approvals.attach import fetch_attestations, submit
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
-from sluice.services.cluster.objects import ClusterObjects
-from sluice.services.governance_objects import list_policies
-from sluice.services.home import open_home
-from sluice.services.local import is_running
-from sluice.services.notices import warn
-from sluice.services.plan import format_step_end
-from sluice.services.rollout_actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
-from sluice.services.rollout_wait import Model, find_desired
-from sluice.services.rollouts import is_up_to_date, open_rollouts
-from sluice.services.target import Target, format_hint
-from sluice.services.verdict_wording import describe_verdicts
+from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.governance_objects import list_policies
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.local.control import is_running
+from sluice.services.messages.notices import warn
+from sluice.services.policy.plan import format_step_end
+from sluice.services.rollouts.actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
+from sluice.services.rollouts.status import is_up_to_date, open_rollouts
+from sluice.services.rollouts.verdict_wording import describe_verdicts
+from sluice.services.rollouts.waiting import Model, find_desired
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})
 """The conditions that the attestations of a package can meet."""

@@ -18,7 +18,6 @@ from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION, MODEL_DEPLOYMENT
 from sluice_operator.registry.uri import parse_alias
 
-from sluice.services.access import Right
 from sluice.services.approvals.attach import submit
 from sluice.services.approvals.comparison import Evaluation, read_evaluation
 from sluice.services.approvals.evidence import build_evidence
@@ -36,9 +35,10 @@ from sluice.services.approvals.results import (
     ModelEvidence,
     format_time,
 )
-from sluice.services.rollout_wait import Model, find_desired
-from sluice.services.rollouts import is_up_to_date
-from sluice.services.target import Target
+from sluice.services.installation.access import Right
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.status import is_up_to_date
+from sluice.services.rollouts.waiting import Model, find_desired
 
 VIEW_APPROVALS: Final = tuple(
     Right(verb="list", kind=kind, role="sluice-viewer")

@@ -6,8 +6,8 @@ from contextlib import ExitStack, contextmanager
 from sluice_kube.errors import SluiceError
 from sluice_ledger.interface import Ledger
 
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.target import Target
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target
 
 
 @contextmanager

@@ -20,8 +20,8 @@ from sluice_ledger.server.auth import generate_token
 from sluice_ledger.sqlite.store import SqliteLedger
 
 from sluice.services.audit_log.access import open_audit_log
-from sluice.services.notices import warn
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
 
 KEY_FILE: Final = Path("audit", "key")
 CHECKPOINT_FILE: Final = Path("audit", "checkpoints")
@@ -96,7 +96,7 @@ def load_kept_checkpoints(target: Target) -> dict[str, list[Checkpoint]]:
         for missing in (one for one in files[1:] if not one.exists()):
             warn(f"{missing}, which {COPY_VARIABLE} names, does not exist")
         return {str(one): read_checkpoints(one) for one in files if one.exists()}
-    from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
     with connect(target) as installation:
         name = installation.find_checkpoint_map()

@@ -7,9 +7,9 @@ from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.sqlite.store import SqliteLedger
 
-from sluice.services.audit_events import find_actor
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.target import Target
+from sluice.services.audit_log.events import find_actor
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target
 
 
 def redact_entries(target: Target, url: str | None, entries: Collection[int], reason: str) -> int:

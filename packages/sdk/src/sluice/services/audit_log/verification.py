@@ -16,7 +16,7 @@ from sluice_ledger.errors import LedgerError
 
 from sluice.services.audit_log.access import open_audit_log
 from sluice.services.audit_log.checkpoints import CHECKPOINT_FILE, load_kept_checkpoints
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

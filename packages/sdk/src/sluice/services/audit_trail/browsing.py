@@ -12,13 +12,13 @@ from zipfile import ZIP_DEFLATED, ZipFile
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit import AuditEntry, AuditKind
 
-from sluice.services.access import Right
 from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
 from sluice.services.audit_trail.questions import EntryFilter, build_query
 from sluice.services.audit_trail.results import AuditGap
 from sluice.services.audit_trail.trail import AuditSource, open_trail
-from sluice.services.local import find_workspace
-from sluice.services.target import Target
+from sluice.services.installation.access import Right
+from sluice.services.installation.target import Target
+from sluice.services.local.control import find_workspace
 
 READ_AUDIT_LOG: Final = Right(
     verb="get", kind=MODEL_DEPLOYMENT, subresource="audit", role="sluice-auditor"

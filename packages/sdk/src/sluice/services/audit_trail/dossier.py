@@ -29,11 +29,11 @@ from sluice.services.audit_trail.questions import find_present, resolve_model
 from sluice.services.audit_trail.results import AuditedModel, AuditGap, AuditResult
 from sluice.services.audit_trail.sections import BOM, MAX_ROWS, Material, Plain, build_sections
 from sluice.services.audit_trail.trail import AuditSource, AuditTrail, open_trail
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.notices import warn
+from sluice.services.messages.templates import render_report
 from sluice.services.monitor.incidents import read_incidents
-from sluice.services.notices import warn
-from sluice.services.rollouts import open_rollouts
-from sluice.services.templates import render_report
+from sluice.services.rollouts.status import open_rollouts
 
 PAGE: Final = "dossier.html"
 CONTENT: Final = "dossier.json"
@@ -194,9 +194,9 @@ def _read_package(source: AuditSource, model: AuditedModel) -> tuple[Plain, Plai
         raise NotFoundError(
             "the log has no digest to check it against", code="ModelVersionNotFound"
         )
-    from sluice.services.attestations import open_stored  # noqa: PLC0415 - slow to import
+    from sluice.services.approvals.attestations import open_stored  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
     from sluice.services.packages.bom import build_bom  # noqa: PLC0415 - slow to import
-    from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
     named = None if model.uri.startswith(REGISTRY_PREFIX) else ""
     with (

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from pydantic_core import to_jsonable_python
-from sluice_core.text import hide_passwords
+from sluice_base.masking import hide_passwords
 from sluice_kube.resources import Object
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 from sluice_ledger.queries import RequestQuery
@@ -33,8 +33,8 @@ from sluice.services.audit_trail.trail import (
     has_stable,
     open_trail,
 )
-from sluice.services.local import is_running
-from sluice.services.notices import warn
+from sluice.services.local.control import is_running
+from sluice.services.messages.notices import warn
 
 _DIGEST = re.compile(r"(?:sha256:)?([0-9a-f]{8,64})")
 

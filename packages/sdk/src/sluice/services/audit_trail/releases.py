@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
+from sluice_base.masking import hide_passwords
 from sluice_core.model_name import format_model
-from sluice_core.text import hide_passwords
 from sluice_kube.errors import RefusedError
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object
 from sluice_ledger.audit import AuditEntry, AuditKind
@@ -17,10 +17,10 @@ from sluice.services.audit_trail.history import DeploymentHistory
 from sluice.services.audit_trail.results import AuditGap, RecordedTraining
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.audit_trail.wording import shorten
-from sluice.services.notices import warn
-from sluice.services.rollout_view import RolloutView
-from sluice.services.rollouts import build_current_view, open_rollouts
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
+from sluice.services.rollouts.status import build_current_view, open_rollouts
+from sluice.services.rollouts.view import RolloutView
 
 Plain = Mapping[str, Any]
 _OF_PEOPLE: Final = frozenset({AuditKind.ACTION, AuditKind.APPROVAL, AuditKind.OVERRIDE})

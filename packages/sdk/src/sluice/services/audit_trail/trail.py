@@ -24,13 +24,13 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 
 from sluice.errors import NotFoundError
-from sluice.services.audit_events import deliver_pending
 from sluice.services.audit_log.access import open_audit_log
+from sluice.services.audit_log.events import deliver_pending
 from sluice.services.audit_trail.history import DeploymentHistory, order
 from sluice.services.audit_trail.results import AuditGap, RecordedTraining
-from sluice.services.notices import warn
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.notices import warn
+from sluice.services.rollouts.status import open_rollouts
 
 Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (

@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from itertools import filterfalse
 from typing import IO, Final
 
+from sluice_base.times import format_micro_timestamp
 from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
 from sluice_kube.client import KubernetesClient
 from sluice_kube.error_response import RequestInfo
@@ -106,7 +107,7 @@ class ClusterStore:
 
     def restore(self, backup: Backup, file: File) -> Restored:
         """See `Store`."""
-        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        now = format_micro_timestamp(datetime.now(UTC))
         counts: Counter[str] = Counter()
         notes: list[str] = []
         lost = 0

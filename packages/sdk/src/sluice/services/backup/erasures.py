@@ -19,7 +19,7 @@ from sluice.services.backup.erasure_copy import ListCopy
 from sluice.services.backup.manifest import Contents, File
 from sluice.services.backup.part import Part
 from sluice.services.backup.store import Restored
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 _KEYS_VARIABLE: Final = "SLUICE_LEDGER_SUBJECT_KEYS"
 _OTHER_STORES: Final = (

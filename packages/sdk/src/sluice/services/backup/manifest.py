@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from packaging.version import Version
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from sluice_base.version import VERSION
 
 from sluice.services.backup.errors import BackupError, DamagedError
 from sluice.services.backup.part import Part
 from sluice.services.backup.repository import MANIFEST
-from sluice.services.version import read_version
 
 FORMAT: Final = 1
 """The format version. Increment it when an older release would misread a backup."""
@@ -98,10 +98,10 @@ def parse_manifest(name: str, text: bytes) -> Manifest:
     """
     try:
         fields = json.loads(text)
-        if fields["format"] > FORMAT or Version(fields["version"]) > Version(read_version()):
+        if fields["format"] > FORMAT or Version(fields["version"]) > Version(VERSION):
             raise NewerError(
                 f"Backup {name} is from a newer version: Sluice {fields['version']} wrote it in"
-                f" format {fields['format']}, and this is {read_version()} with format {FORMAT}."
+                f" format {fields['format']}, and this is {VERSION} with format {FORMAT}."
                 f" Use Sluice {fields['version']} or later",
                 code="BackupTooNew",
             )

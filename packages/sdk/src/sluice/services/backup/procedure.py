@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import IO, cast
 
+from sluice_base.version import VERSION
+
 from sluice.services.backup.catalog import Backup, build_name, list_backups, list_expired
 from sluice.services.backup.errors import BackupError, RefusedError
 from sluice.services.backup.manifest import File, Manifest, dump_manifest
@@ -13,7 +15,6 @@ from sluice.services.backup.part import Part
 from sluice.services.backup.repository import MANIFEST, Repository
 from sluice.services.backup.store import Restored, Store
 from sluice.services.backup.streams import Meter, MeteredWriter, Report, format_size
-from sluice.services.version import read_version
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +38,7 @@ def create_backup(
     try:
         files = tuple(_copy(repository, name, store, report) for store in ordered)
         manifest = Manifest(
-            version=read_version(),
+            version=VERSION,
             name=name,
             started_at=started_at,
             finished_at=clock(),

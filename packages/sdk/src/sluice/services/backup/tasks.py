@@ -32,7 +32,7 @@ from sluice.services.backup.store import Restored, Store
 from sluice.services.backup.verification import verify_backup
 from sluice.services.backup.verification_record import Verification, read_verification
 from sluice.services.backup.verify_method import Method
-from sluice.services.notices import inform, warn
+from sluice.services.messages.notices import inform, warn
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

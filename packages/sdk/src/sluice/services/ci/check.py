@@ -10,10 +10,10 @@ from sluice_pipelines.git import find_author
 from sluice_pipelines.module_runner import fork_module_runner
 
 from sluice.services.ci.report import DATA_FILE, TEXT_FILE, CheckReport, write_report
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
-from sluice.services.notices import inform
-from sluice.services.target import Target
-from sluice.services.text import hide_passwords
+from sluice.services.installation.target import Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.notices import inform
+from sluice.services.messages.text import hide_passwords
 from sluice.services.training.local import train_locally
 
 HTML_FILE = "report.html"
@@ -70,7 +70,7 @@ def _fetch_champion(file: Path, workspace: Path, target: Target) -> str | None:
     from sluice_components.workspace import make_workspace  # noqa: PLC0415
     from sluice_pipelines.workspace import Workspace  # noqa: PLC0415
 
-    from sluice.services.registry_access import find_user_registry, open_registry  # noqa: PLC0415
+    from sluice.services.installation.registry_access import find_user_registry, open_registry  # noqa: PLC0415
 
     project = load_project(file)
     named = None if target.is_cluster else find_user_registry()

@@ -7,12 +7,12 @@ from sluice_components.project.load import load_project
 from sluice_components.register.signatures import find_signing_key
 from sluice_components.registry import CHAMPION, version_by_alias
 
-from sluice.services.deploy import DeployRequest, deploy_model
-from sluice.services.model_version import ModelVersion
-from sluice.services.notices import inform
+from sluice.services.deploy.release import DeployRequest, deploy_model
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform
 from sluice.services.packages.signing import sign_model
-from sluice.services.registry_access import open_registry
-from sluice.services.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,14 +11,14 @@ from sluice_kube.errors import ExternalError
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice.services.cluster.installation import ClusterInstallation
 from sluice.services.demo.display import Display
 from sluice.services.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
 from sluice.services.demo.requests import Request, build_requests
 from sluice.services.demo.rollout import run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite
-from sluice.services.target import Target
+from sluice.services.installation.cluster.installation import ClusterInstallation
+from sluice.services.installation.target import Target
 from sluice.services.training.installation import ClusterTraining
 from sluice.services.training.remote import PipelineOptions, RemoteMode
 

@@ -12,8 +12,8 @@ from sluice.services.demo.load_generator import LoadGenerator
 from sluice.services.demo.rollout import FinishedRollout, run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
-from sluice.services.rollout_view import RolloutView, build_view
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.view import RolloutView, build_view
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,10 +7,10 @@ from typing import Any
 from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.demo.rollout import FinishedRollout
+from sluice.services.messages.templates import render_report
 from sluice.services.rollout_page.headline import describe_ending
 from sluice.services.rollout_page.page import build_attempt_page
 from sluice.services.rollout_page.record import build_record
-from sluice.services.templates import render_report
 
 
 def write_report(path: Path, summary: dict[str, Any], finished: Sequence[FinishedRollout]) -> None:

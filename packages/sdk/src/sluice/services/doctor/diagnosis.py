@@ -15,7 +15,7 @@ from sluice.services.doctor.reader import OPTIONS, Reader
 from sluice.services.doctor.result import CheckResult, CheckStatus, ResultFactory
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice.services.doctor.wait import wait_for_start
-from sluice.services.notices import inform
+from sluice.services.messages.notices import inform
 
 
 def diagnose(

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from sluice.services.version import read_version
+from sluice_base.version import VERSION
 
 NAME_PREFIX = "sluice-"
 """The prefix of Sluice's image names."""
@@ -56,7 +56,7 @@ def is_of_another_version(image: str) -> bool:
     """Return whether this is a Sluice image whose tag differs from the current version."""
     return parse_image_name(image).startswith(NAME_PREFIX) and parse_image_tag(image) not in {
         "",
-        read_version(),
+        VERSION,
     }
 
 

@@ -10,7 +10,7 @@ from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import Installation, Listed, OperatorSettings
 from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, ResultFactory
-from sluice.services.durations import format_seconds
+from sluice.services.messages.durations import format_seconds
 
 RESULT = ResultFactory(Group.OPERATOR)
 LEASE_EXPIRED = timedelta(seconds=60)

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
+from sluice_base.masking import hide_passwords
 from sluice_core.controller.settings import FILE
-from sluice_core.text import hide_passwords
 from sluice_operator.controller.settings import NAMESPACE
 
 from sluice.services.doctor.group import Group

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 
+from sluice_base.version import VERSION
+
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import NAME_PREFIX, parse_image_name, parse_image_tag
 from sluice.services.doctor.installation import Installation, list_images
 from sluice.services.doctor.reader import Unknown
 from sluice.services.doctor.result import CheckResult, ResultFactory
-from sluice.services.version import read_version
 
 RESULT = ResultFactory(Group.VERSIONS)
 
@@ -23,7 +24,7 @@ def check(installation: Installation) -> Iterator[CheckResult]:
         for image in list_images(one)
         if parse_image_name(image).startswith(NAME_PREFIX)
     }
-    yield from check_images(images, read_version(), installation)
+    yield from check_images(images, VERSION, installation)
 
 
 def check_images(

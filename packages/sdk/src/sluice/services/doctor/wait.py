@@ -5,8 +5,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from sluice_core.api.scalars import parse_duration
-
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import find_unpulled, is_pull_hopeless
@@ -15,6 +13,7 @@ from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.storage import DEFAULT_CLASS
 from sluice.services.doctor.workloads import RESULT, PodProblem, find_pod_problem
+from sluice.services.messages.durations import parse_option
 
 POLL_SECONDS: Final = 3.0
 _SHOWN: Final = 2
@@ -27,7 +26,7 @@ def parse_seconds(duration: str) -> float:
     Raises:
         ValueError: The text is not a duration.
     """
-    return parse_duration(duration).total_seconds()
+    return parse_option(duration).total_seconds()
 
 
 def wait_for_start(

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from sluice_base.masking import hide_passwords
 from sluice_components.privacy.catalog import list_indexes
 from sluice_components.privacy.index import IndexHeader
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.screen import ErasedRows
-from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
 from sluice_package.subjects import spell_subject
@@ -21,7 +21,7 @@ from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
-from sluice.services.registry_access import Registry, open_registry
+from sluice.services.installation.registry_access import Registry, open_registry
 
 _MAX_NAMED = 5
 

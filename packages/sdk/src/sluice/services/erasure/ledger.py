@@ -18,8 +18,8 @@ from sluice_operator.laptop.home import Home
 
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.redaction import hide_subjects
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.text import format_count
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.messages.text import format_count
 
 _DRAIN_SECONDS = 10.0
 _TEXT = re.compile(rb'"(?:[^"\\]|\\.)*"')

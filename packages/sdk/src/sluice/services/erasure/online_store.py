@@ -12,8 +12,8 @@ from sluice_package.subjects import spell_subject
 
 from sluice.services.erasure.ledger import open_erasure_ledger
 from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
-from sluice.services.error_messages import KNOWN_ERRORS
 from sluice.services.features.store_access import open_optional_store
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 
 _Entities = Mapping[str, Collection[str]]
 """The values of each key."""

@@ -15,7 +15,7 @@ from sluice_ledger.erasure_files import LIST_VARIABLE
 from sluice_ledger.errors import LedgerError
 
 from sluice.errors import InvalidInputError
-from sluice.services.audit_events import record_event
+from sluice.services.audit_log.events import record_event
 from sluice.services.erasure.ledger import open_erasure_ledger, split_subjects
 from sluice.services.erasure.list_copy import find_copy
 from sluice.services.erasure.receipt import (
@@ -28,9 +28,9 @@ from sluice.services.erasure.receipt import (
 from sluice.services.erasure.redaction import describe_error
 from sluice.services.erasure.stores import Eraser, list_erasers, list_unreached
 from sluice.services.features.store_access import open_optional_store
-from sluice.services.notices import inform, warn
-from sluice.services.target import Target
-from sluice.services.text import format_count
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform, warn
+from sluice.services.messages.text import format_count
 
 MAX_LENGTH: Final = 1024
 

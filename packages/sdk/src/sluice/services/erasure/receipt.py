@@ -9,7 +9,7 @@ from typing import Any
 
 from sluice_ledger.erasure import ErasureList
 
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

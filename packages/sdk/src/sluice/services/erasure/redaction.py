@@ -5,7 +5,7 @@ from typing import Final
 from urllib.parse import quote
 
 from sluice.services.erasure.receipt import Erasure
-from sluice.services.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 
 HIDDEN: Final = "<subject>"
 _WORDS: Final = (re.compile(r"[\w.@+-]*\w"), re.compile(r"\w+"))

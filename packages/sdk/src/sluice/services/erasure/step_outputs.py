@@ -16,10 +16,10 @@ from sluice_components.workspace import lock_workspace
 from sluice_pipelines.cache import StepCache
 from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 
-from sluice.services.environment import STORE_LOCK
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.subject_search import SubjectSearch
-from sluice.services.registry_access import provide_store
+from sluice.services.installation.environment import STORE_LOCK
+from sluice.services.installation.registry_access import provide_store
 
 LAUNCHER: Final = "kfp-launcher"
 """The ConfigMap with the location of Kubeflow's artifacts."""
@@ -89,7 +89,7 @@ def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
     if not erasure.target.is_cluster:
         return None
-    from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
     with STORE_LOCK, connect(erasure.target) as installation:
         if root := installation.read_config_map(LAUNCHER).get("defaultPipelineRoot"):

@@ -11,8 +11,8 @@ from sluice.services.erasure.ledger import erase_ledger, erase_spools
 from sluice.services.erasure.list_copy import copy_list
 from sluice.services.erasure.online_store import erase_online_store
 from sluice.services.erasure.receipt import Erasure, Removal
-from sluice.services.error_messages import KNOWN_ERRORS
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 
 Eraser = Callable[[Erasure], Removal | None]
 """Erases idempotently, and returns None if the installation has no such store."""
@@ -74,7 +74,7 @@ def _list_topics(target: Target) -> list[str]:
     bodies = []
     with suppress(*KNOWN_ERRORS):
         if target.is_cluster:
-            from sluice.services.cluster.installation import log_in  # noqa: PLC0415 - slow to import
+            from sluice.services.installation.cluster.installation import log_in  # noqa: PLC0415 - slow to import
 
             api, namespace, _ = log_in(target)
             bodies = list(api.list(MODEL_DEPLOYMENT, namespace))

@@ -21,7 +21,7 @@ from sluice.services.features.inventory import (
 from sluice.services.features.results import FeatureView, describe_view
 from sluice.services.features.store_access import open_target_store
 from sluice.services.impact.models import read_registry
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 
 def list_features(scope: Scope) -> list[FeatureView]:

@@ -14,9 +14,9 @@ from sluice.services.features.arguments import parse_moment
 from sluice.services.features.expiry import warn_if_expired
 from sluice.services.features.results import FeatureValues, describe_view
 from sluice.services.features.store_access import open_target_store
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import suggest_names
-from sluice.services.notices import warn
-from sluice.services.target import Target
 
 
 def get_features(

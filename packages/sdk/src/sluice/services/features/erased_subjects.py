@@ -12,8 +12,8 @@ from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.url import sqlite_url
 
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.target import Target
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target
 
 _NO_LEDGER = frozenset({"ComponentNotInstalled", "NotInstalled"})
 

@@ -3,7 +3,7 @@
 from sluice_features.online import ViewStatus
 from sluice_features.online.keys import to_datetime
 
-from sluice.services.notices import warn
+from sluice.services.messages.notices import warn
 
 
 def warn_if_expired(status: ViewStatus, at: int) -> None:

@@ -13,8 +13,8 @@ from sluice.errors import NotFoundError
 from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.inventory import PROJECT_FILE, Scope
 from sluice.services.features.store_access import open_optional_store
-from sluice.services.notices import inform, warn
-from sluice.services.text import format_count
+from sluice.services.messages.notices import inform, warn
+from sluice.services.messages.text import format_count
 
 
 def export_features(scope: Scope, folder: Path) -> dict[str, Path]:

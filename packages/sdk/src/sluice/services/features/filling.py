@@ -15,7 +15,6 @@ from sluice_features.online.writer import read_clock
 from sluice_operator.laptop.home import Home
 
 from sluice.errors import InvalidInputError, NotFoundError
-from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.features.arguments import parse_length, parse_moment
 from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.inventory import (
@@ -26,10 +25,11 @@ from sluice.services.features.inventory import (
 )
 from sluice.services.features.results import FeatureView, describe_view
 from sluice.services.features.store_access import open_target_store
-from sluice.services.home import report_new_home
+from sluice.services.installation.home import report_new_home
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.notices import warn
+from sluice.services.messages.text import format_count
 from sluice.services.monitor.objects import suggest_names
-from sluice.services.notices import warn
-from sluice.services.text import format_count
 
 LARGE_VALUE_BYTES: Final = 2**20
 

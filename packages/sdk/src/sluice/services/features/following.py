@@ -16,7 +16,6 @@ from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.writer import read_clock
 
 from sluice.errors import InvalidInputError
-from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.filling import (
     FillRequest,
@@ -36,7 +35,8 @@ from sluice.services.features.inventory import (
 )
 from sluice.services.features.results import FeatureView, describe_view
 from sluice.services.features.store_access import open_target_store
-from sluice.services.notices import warn
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.notices import warn
 
 INVENTORY_SECONDS: Final = 10.0
 """The time between two searches for new and changed views."""

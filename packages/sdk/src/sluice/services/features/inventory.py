@@ -7,6 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from sluice_base.masking import hide_passwords
 from sluice_components.materialize.views import OnlineView, list_package_views, list_project_views
 from sluice_components.model_source import download
 from sluice_components.predict.errors import UnknownModelError
@@ -17,17 +18,16 @@ from sluice_components.registry_address import find_local_path
 from sluice_components.workspace import find_project_folder
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.errors import DamagedError
-from sluice_core.text import hide_passwords
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_package.digest import MANIFEST
 from sluice_package.layout import VIEWS
 from sluice_package.manifest import read_manifest
 
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.monitor.objects import list_objects, parse_object
-from sluice.services.registry_access import Registry, open_registry
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.rollouts.status import open_rollouts
 
 PROJECT_FILE: Final = Path("sluice.yaml")
 _SERVING_ROLES: Final = ("stable", "candidate", "standby")

@@ -12,8 +12,6 @@ from sluice_features.online import ViewStatus
 from sluice_features.online.writer import read_clock
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 
-from sluice.services.access import Access
-from sluice.services.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.features.catalog import describe_views
 from sluice.services.features.expiry import warn_if_expired
 from sluice.services.features.inventory import (
@@ -25,11 +23,13 @@ from sluice.services.features.inventory import (
 )
 from sluice.services.features.results import FeatureView
 from sluice.services.features.store_access import open_target_store
-from sluice.services.local import find_workspace
-from sluice.services.notices import Listener, listen
-from sluice.services.registry_access import open_registry
-from sluice.services.rollouts import build_current_view
-from sluice.services.target import Target
+from sluice.services.installation.access import Access
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.local.control import find_workspace
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.notices import Listener, listen
+from sluice.services.rollouts.status import build_current_view
 
 __all__ = [
     "Inventory",

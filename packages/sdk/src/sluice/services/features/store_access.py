@@ -8,8 +8,8 @@ from typing import Final
 from sluice_features.online import STORE_VARIABLE, OnlineStore, find_store_url, open_store
 from sluice_kube.errors import ClusterError
 
-from sluice.services.notices import warn_about_variable
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn_about_variable
 
 TIMEOUT_SECONDS: Final = 30.0
 
@@ -25,7 +25,7 @@ def open_target_store(target: Target, url: str = "") -> Iterator[OnlineStore]:
     with ExitStack() as resources:
         if target.is_cluster and not url:
             if not os.environ.get(STORE_VARIABLE):
-                from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+                from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
                 url = resources.enter_context(connect(target)).open_feature_store()
             elif "KUBERNETES_SERVICE_HOST" not in os.environ:  # in a Pod, the variable is normal

@@ -7,8 +7,8 @@ from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.resources import DEPLOYMENT_LABEL, ROLLOUT_RUN, Object
 
-from sluice.services.cluster.installation import log_in
-from sluice.services.target import Target
+from sluice.services.installation.cluster.installation import log_in
+from sluice.services.installation.target import Target
 
 
 def list_runs(target: Target, name: str) -> list[Object]:

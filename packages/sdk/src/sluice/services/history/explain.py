@@ -31,8 +31,8 @@ from sluice_operator.rollout.users import explain_gate
 from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
 from sluice.services.history.outcome import find_outcome
 from sluice.services.history.source import ReplayedAttempt
-from sluice.services.hypotheses import describe_harm
-from sluice.services.verdict_wording import describe_goal, describe_verdicts
+from sluice.services.rollouts.hypotheses import describe_harm
+from sluice.services.rollouts.verdict_wording import describe_goal, describe_verdicts
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 

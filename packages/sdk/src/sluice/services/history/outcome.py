@@ -5,10 +5,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import dropwhile
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
 from sluice_core.phase import Outcome
-from sluice_core.text import format_count, hide_passwords
+from sluice_core.text import format_count
 from sluice_core.types import Verdict
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
@@ -24,8 +25,8 @@ from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_q
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
 
-from sluice.services.hypotheses import describe_harm, describe_segment_harm
-from sluice.services.verdict_wording import describe_goal
+from sluice.services.rollouts.hypotheses import describe_harm, describe_segment_harm
+from sluice.services.rollouts.verdict_wording import describe_goal
 
 _UNDO_ADVICE = re.compile(r"\. To return to [^`]*`[^`]*`")
 """It may no longer apply when a record is read."""

@@ -15,8 +15,8 @@ from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
 from sluice.services.history.verify_record import find_mismatches
-from sluice.services.home import open_home
-from sluice.services.target import Target
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target
 
 Plain = Mapping[str, Any]
 

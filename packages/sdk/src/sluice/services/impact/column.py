@@ -5,7 +5,8 @@ from dataclasses import dataclass, field, replace
 
 from sluice_components.ingest.reader import column_names
 from sluice_components.project.comparison import parse_comparison
-from sluice_components.project.config import Project, Quality
+from sluice_components.project.config import Project
+from sluice_components.project.quality import Quality
 from sluice_core.api.retraining import Trigger
 from sluice_features.definition import ViewSpec
 

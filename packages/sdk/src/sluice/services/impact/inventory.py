@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+from sluice_base.masking import hide_passwords
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -13,20 +14,19 @@ from sluice_core.api.base import ObjectMeta, StatusModel
 from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import DamagedError
-from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_pipelines.train import ClusterTarget
 
-from sluice.services.error_messages import KNOWN_ERRORS
 from sluice.services.impact.graph import Graph, build_graph
 from sluice.services.impact.models import Model, Track, is_local, read_lineage, read_registry
 from sluice.services.impact.project_files import find_project_files
-from sluice.services.model_registry import tracking_uri
+from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.monitor.objects import list_objects, parse_object
-from sluice.services.registry_access import open_registry
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import open_rollouts
 from sluice.services.training.remote import PipelineOptions
 
 MAX_NAMED = 3

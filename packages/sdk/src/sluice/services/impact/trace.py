@@ -5,10 +5,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from sluice_base.masking import hide_passwords
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_components.project.yaml_document import read_document
-from sluice_core.text import hide_passwords
 
 from sluice.services.impact.change import Change
 from sluice.services.impact.change_kind import ChangeKind

@@ -14,8 +14,8 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
-from sluice.services.default_policy import add_segments, build_quality_gate
-from sluice.services.deployment_file import format_deployment
+from sluice.services.policy.default_policy import add_segments, build_quality_gate
+from sluice.services.policy.deployment_file import format_deployment
 
 _FIELD_MANAGER: Final = "sluice-kubeflow-ui"
 """It differs from the `deploy` step's, whose policy an apply of only the model would remove."""

@@ -7,7 +7,9 @@ from typing import Any, Final
 
 import numpy as np
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Estimator, Project, Task
+from sluice_components.project.config import Project
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.target import Task
 from sluice_components.project.validation import check_estimator, check_task
 from sluice_components.train.estimator import build_estimator
 

@@ -5,12 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
 from sluice_components.errors import ProjectError, SecretError
 from sluice_components.problem import format_path
-from sluice_components.project.config import Source
 from sluice_components.project.parse import parse_sections
-from sluice_components.project.source import KAFKA_VARIABLES
+from sluice_components.project.source import KAFKA_VARIABLES, Source
 from sluice_components.project.yaml_document import find_repeated_keys, parse_value
 
 

@@ -12,9 +12,11 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ProjectError, TargetError
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.samples import BREAST_CANCER, SAMPLES
-from sluice_components.project.config import Estimator, Project, Source
+from sluice_components.project.config import Project
+from sluice_components.project.estimator import Estimator
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.load import load_project
+from sluice_components.project.source import Source
 from sluice_components.project.yaml_document import read_document
 from sluice_pipelines.arguments import list_serving_demands
 

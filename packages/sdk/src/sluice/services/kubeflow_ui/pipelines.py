@@ -97,7 +97,7 @@ class Site:
 def build_training_pipeline(site: Site) -> FormPipeline:
     """Return the pipeline that infers a project from a table, and trains and deploys its model."""
 
-    def sluice_train(  # noqa: PLR0913, PLR0917 - each is a field of the form
+    def sluice_train(
         source: str = BREAST_CANCER,
         target: str = "",
         model_name: str = "",

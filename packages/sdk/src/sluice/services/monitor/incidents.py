@@ -21,7 +21,9 @@ from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object, namespace_
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import NAMESPACE
 
-from sluice.services.access import Access, Right
+from sluice.services.installation.access import Access, Right
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import (
     StaleRequestError,
     list_objects,
@@ -32,9 +34,7 @@ from sluice.services.monitor.view import is_down
 from sluice.services.monitor.wording import (
     format_time,
 )
-from sluice.services.notices import warn
-from sluice.services.rollouts import open_cluster, open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import open_cluster, open_rollouts
 
 __all__ = [
     "LIST_INCIDENTS",
@@ -156,7 +156,7 @@ def _rank(incident: Incident) -> tuple[bool, str, int]:
     return _is_open(incident), format_time(incident.status.opened_at), incident.spec.number
 
 
-def record_action(  # noqa: PLR0913 - the parts of one request
+def record_action(
     target: Target, name: str, verb: str, reason: str, option: str, *, seen: str | None = None
 ) -> Incident:
     """Record the user's action, and return the incident, in which it is the last action.

@@ -5,18 +5,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import ColumnStatus, MonitorStatus
-from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice.services import templates
+from sluice.services.installation.target import Target
+from sluice.services.messages import templates
 from sluice.services.monitor import charts, summary, wording
 from sluice.services.monitor.incidents import read_incidents
 from sluice.services.monitor.view import OUTDATED, MonitorView
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import open_rollouts
 
 if TYPE_CHECKING:
     from sluice_monitor.drift import DriftReport

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from pydantic import ValidationError
-from sluice_core.api.scalars import parse_duration
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
 from sluice_core.user import find_user
@@ -17,17 +16,18 @@ from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
 
-from sluice.services.access import Right
+from sluice.services.installation.access import Right
+from sluice.services.installation.target import Target
+from sluice.services.messages.durations import parse_option
+from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.view import is_down
-from sluice.services.notices import warn
-from sluice.services.rollouts import (
+from sluice.services.rollouts.status import (
     CLUSTER_REFRESH_SECONDS,
     REFRESH_SECONDS,
     open_cluster,
     open_rollouts,
 )
-from sluice.services.target import Target
 
 __all__ = [
     "RETRAIN",
@@ -165,7 +165,7 @@ def parse_timeout(text: str) -> float:
     Raises:
         ValueError: The text is not a duration.
     """
-    return parse_duration(text).total_seconds() if text else math.inf
+    return parse_option(text).total_seconds() if text else math.inf
 
 
 def follow_run(target: Target, run: Run, seconds: float) -> Iterator[Run]:

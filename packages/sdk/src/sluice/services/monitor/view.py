@@ -16,13 +16,13 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
-from sluice.services.access import Right
-from sluice.services.cluster.presence import warn_if_not_installed
-from sluice.services.local import FULL_BYTES
+from sluice.services.installation.access import Right
+from sluice.services.installation.cluster.presence import warn_if_not_installed
+from sluice.services.installation.target import Target
+from sluice.services.local.control import FULL_BYTES
 from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
 from sluice.services.monitor.wording import format_time
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import open_rollouts
 
 __all__ = [
     "OUTDATED",

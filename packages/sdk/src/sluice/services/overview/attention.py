@@ -18,8 +18,8 @@ from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
 from sluice_operator.rollout.status import PauseReason
 
-from sluice.services.rollout_wait import SLOW_SECONDS, find_desired
-from sluice.services.rollouts import is_up_to_date
+from sluice.services.rollouts.status import is_up_to_date
+from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired
 
 
 class Topic(IntEnum):

@@ -13,10 +13,11 @@ from sluice_kube.errors import SluiceError, UnavailableError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of
 from sluice_operator.laptop.home import NAMESPACE
 
-from sluice.services.access import Access
-from sluice.services.error_messages import format_message
-from sluice.services.home import open_home
-from sluice.services.local import is_running
+from sluice.services.installation.access import Access
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target
+from sluice.services.local.control import is_running
+from sluice.services.messages.error_messages import format_message
 from sluice.services.monitor.incidents import LIST_INCIDENTS
 from sluice.services.monitor.objects import parse_object
 from sluice.services.overview.attention import (
@@ -26,8 +27,7 @@ from sluice.services.overview.attention import (
     name_desired,
     name_revision,
 )
-from sluice.services.rollouts import STOPPED, is_up_to_date
-from sluice.services.target import Target
+from sluice.services.rollouts.status import STOPPED, is_up_to_date
 
 NO_DATA: Final = "No data"
 _VERDICTS: Final = (Verdict.HARM.value, NO_DATA, Verdict.INCONCLUSIVE.value, Verdict.SAFE.value)

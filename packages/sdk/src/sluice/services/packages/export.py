@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from sluice_components.credentials import hide_passwords
+from sluice_base.masking import hide_passwords
 from sluice_components.errors import ExportError
 from sluice_components.export.edge import EdgeBundle, export_edge, name_bundle
 from sluice_components.predict.job import ModelChoice
@@ -10,7 +10,7 @@ from sluice_components.predict.model import REGISTRY_PREFIX, open_model
 from sluice_components.table.file import format_size
 from sluice_package.package import ModelPackage
 
-from sluice.services.registry_access import Registry
+from sluice.services.installation.registry_access import Registry
 
 
 def export_model(model: str, to: Path | None, registry: Registry) -> tuple[str, EdgeBundle]:

@@ -31,16 +31,16 @@ from sluice_package.objective import (
 from sluice_package.package import ModelPackage
 from sluice_package.trial import try_package
 
-from sluice.services.audit_events import find_actor, submit_event
-from sluice.services.deployment_file import advise_on_file
-from sluice.services.environment import STORE_LOCK
-from sluice.services.model_registry import tracking_uri
-from sluice.services.notices import warn
+from sluice.services.audit_log.events import find_actor, submit_event
+from sluice.services.installation.environment import STORE_LOCK
+from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.messages.notices import warn
+from sluice.services.messages.usage import UsageError, check_usage
+from sluice.services.policy.deployment_file import advise_on_file
 from sluice.services.project import parse_source, require_name
-from sluice.services.registry_access import open_registry
-from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.training.objective import parse_objective
-from sluice.services.usage import UsageError, check_usage
 
 NAMED_TWICE = "name each column only once in --fill and --keep-missing"
 
@@ -282,7 +282,7 @@ def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersi
 def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
     """Yield the registry to register in, and the artifact location unless the server chooses it."""
     if options.place.is_cluster:
-        from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
         with STORE_LOCK, connect(options.place) as installation:
             uri = installation.open_registry()

@@ -11,7 +11,7 @@ from sluice_package.verify import Verification, verify
 if TYPE_CHECKING:
     from sluice_components.register.repair import Repair
 
-    from sluice.services.registry_access import Registry
+    from sluice.services.installation.registry_access import Registry
 
 
 def verify_folder(folder: str) -> Verification:
@@ -34,10 +34,9 @@ def verify_version(model: str, registry: "Registry") -> tuple[Verification, str]
         ):
             return Verification(digest=package.digest, difference=None), ""
     except DifferentContentError as error:
-        # The message starts with the folder of the download, which no longer exists.
-        problem = str(error).removeprefix(version.source).partition(": ")[2]
-        difference, _, advice = problem.partition("; ")
-        return Verification(digest=version.digest, difference=difference), advice
+        # The message names the folder of the download, which no longer exists.
+        difference = error.params.get("difference", error.problem)
+        return Verification(digest=version.digest, difference=difference), error.hint
 
 
 def repair_package(model: str, registry: "Registry", folders: Sequence[Path]) -> "Repair":

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pandas as pd
 import pyarrow as pa
+from sluice_base.masking import hide_passwords
 from sluice_components.errors import DataError
 from sluice_components.personal import find_personal
 from sluice_components.predict.answers import BatchModel
@@ -19,17 +20,16 @@ from sluice_components.predict.pieces import LocalPieces
 from sluice_components.predict.source import read_rows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.predict.views import add_view_features
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.spool import open_spool
 from sluice_core.errors import SpecError
-from sluice_core.text import hide_passwords
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 
 from sluice.errors import InvalidInputError
-from sluice.services.frame_file import to_pandas, write_temporarily
 from sluice.services.predict.local import open_locations, resolve_model
 from sluice.services.predict.settings import ModelSettings
+from sluice.services.tables.frame_file import to_pandas, write_temporarily
 
 _POSITION = "__sluice_position__"
 """An added column, so that a table whose inputs are all missing does not count as empty."""

@@ -15,10 +15,10 @@ from sluice_core.signing.errors import SigningError
 from sluice_core.signing.keys import PrivateKey
 from sluice_core.signing.package import verify_signature
 
-from sluice.services.attestations import open_stored
-from sluice.services.keys import read_public_key
-from sluice.services.registry_access import Registry
-from sluice.services.usage import check_usage
+from sluice.services.approvals.attestations import open_stored
+from sluice.services.installation.registry_access import Registry
+from sluice.services.messages.usage import check_usage
+from sluice.services.packages.keys import read_public_key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

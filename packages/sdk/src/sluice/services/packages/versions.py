@@ -8,8 +8,8 @@ from typing import Any
 from sluice_components.registry import DIGEST_TAG
 
 from sluice.errors import NotFoundError
+from sluice.services.installation.registry_access import Registry
 from sluice.services.monitor.objects import suggest_names
-from sluice.services.registry_access import Registry
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,9 +13,9 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
-from sluice.services.notices import warn
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
+from sluice.services.rollouts.status import open_rollouts
 
 
 def require_clearance(place: Target, deployment: Object) -> Object:

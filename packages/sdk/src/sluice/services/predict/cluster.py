@@ -9,11 +9,11 @@ from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.model import REGISTRY_PREFIX
 from sluice_kube.errors import ClusterError
 
-from sluice.services.cluster.installation import ClusterInstallation, connect
-from sluice.services.cluster.presence import connect_if_installed
-from sluice.services.notices import warn
-from sluice.services.registry_access import provide_store
-from sluice.services.target import Target, format_hint
+from sluice.services.installation.cluster.installation import ClusterInstallation, connect
+from sluice.services.installation.cluster.presence import connect_if_installed
+from sluice.services.installation.registry_access import provide_store
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.notices import warn
 
 _OPTIONAL = frozenset(
     {"ComponentNotInstalled", "ServiceNotFound"}
@@ -49,11 +49,8 @@ def complete_locations(named: Locations, job: BatchJob, target: Target) -> Itera
         except UnknownModelError as error:
             if not (installation and needs_registry and error.code == "ModelVersionNotFound"):
                 raise
-            raise UnknownModelError(
-                f"{str(error).partition('; ')[0]}; {format_hint(target, 'runs')} lists the versions"
-                f" in {installation.place}",
-                code=error.code,
-            ) from error
+            hint = f"{format_hint(target, 'runs')} lists the versions in {installation.place}"
+            raise error.with_hint(hint) from error
 
 
 @contextmanager

@@ -14,15 +14,15 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
 from sluice_operator.laptop.home import Home
 
-from sluice.services.environment import STORE_LOCK
-from sluice.services.model_registry import tracking_uri
-from sluice.services.notices import show_steps
+from sluice.services.installation.environment import STORE_LOCK
+from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry_access import find_user_registry
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import show_steps
 from sluice.services.predict.clearance import require_clearance
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
-from sluice.services.registry_access import find_user_registry
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import open_rollouts
 
 __all__ = [
     "OnRows",

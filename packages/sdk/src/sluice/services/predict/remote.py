@@ -18,11 +18,11 @@ from sluice_pipelines.predict_runner import predict_in_pod
 from sluice_pipelines.settings import FILE
 from sluice_pipelines.train import ClusterTarget
 
-from sluice.services.cluster.presence import connect_if_installed
-from sluice.services.notices import show_steps
+from sluice.services.installation.cluster.presence import connect_if_installed
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import show_steps
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings
-from sluice.services.target import Target
 from sluice.services.training.installation import add_installed_settings
 from sluice.services.training.remote import (
     PipelineOptions,

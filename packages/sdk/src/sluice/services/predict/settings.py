@@ -8,9 +8,9 @@ from sluice_components.predict.job import BatchJob, ModelChoice
 from sluice_components.predict.target import check_target
 from sluice_package.digest import MANIFEST
 
+from sluice.services.installation.target import Target
 from sluice.services.predict.engine import choose_spark
 from sluice.services.project import parse_source
-from sluice.services.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

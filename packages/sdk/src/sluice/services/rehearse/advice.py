@@ -7,7 +7,7 @@ from sluice_core.text import format_count
 from sluice_operator.simulation.time_to_verdict import StepFeasibility, TimeToVerdict
 from sluice_operator.simulation.trial import TrialOutcome, Users
 
-from sluice.services.durations import format_seconds
+from sluice.services.messages.durations import format_seconds
 from sluice.services.rehearse.statistics import TrialStatistics
 
 MAX_PROMOTED_IF_WORSE = 0.05

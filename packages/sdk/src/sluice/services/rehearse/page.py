@@ -10,10 +10,10 @@ from sluice_package.atomic_write import write_text_atomically
 from sluice_ui.charts import Bars, BarSeries, Colour
 from sluice_ui.formats import format_percent
 
-from sluice.services.durations import format_seconds
+from sluice.services.messages.durations import format_seconds
+from sluice.services.messages.templates import render_report
 from sluice.services.rehearse.report import COLUMNS, RehearsalReport, format_row
 from sluice.services.rehearse.statistics import TrialStatistics
-from sluice.services.templates import render_report
 
 # Promotion is not green, because it is the wrong outcome for a worse candidate.
 _OUTCOMES: Final[dict[TrialOutcome, tuple[str, Colour]]] = {

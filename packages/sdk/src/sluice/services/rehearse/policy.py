@@ -10,7 +10,7 @@ from sluice_core.api.gate_templates import NO_TEMPLATES, Templates, resolve_spec
 from sluice_core.api.load import load, load_documents, parse
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,18 +43,18 @@ def read_policy(source: Path | str | Mapping[str, Any], target: Target) -> Polic
 
 
 def _find_applied(name: str, target: Target) -> ModelDeployment:
-    from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+    from sluice.services.rollouts.status import open_rollouts  # noqa: PLC0415 - slow to import
 
     return open_rollouts(target).wanted(name)
 
 
 def _resolve_spec(target: Target, spec: Spec, templates: Templates) -> Spec:
     if target.is_cluster:
-        from sluice.services.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
 
         return ClusterObjects(target).in_force(spec, templates)
     if target.is_home_given:
-        from sluice.services.home import open_home  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.home import open_home  # noqa: PLC0415 - slow to import
 
         return open_home(target.home).in_force(spec, templates)
     return resolve_spec(spec, templates)

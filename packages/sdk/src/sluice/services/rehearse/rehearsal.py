@@ -27,8 +27,9 @@ from sluice_operator.simulation.tallies import GROWTH
 from sluice_operator.simulation.time_to_verdict import check_feasibility, uses_tally
 from sluice_operator.simulation.trial import Trial, Users, choose_poll_interval
 
-from sluice.services.durations import format_seconds, parse_label_delay
-from sluice.services.notices import inform
+from sluice.services.installation.target import Target
+from sluice.services.messages.durations import format_seconds, parse_label_delay
+from sluice.services.messages.notices import inform
 from sluice.services.rehearse.advice import build_advice
 from sluice.services.rehearse.candidate import parse_candidates
 from sluice.services.rehearse.choices import (
@@ -42,7 +43,6 @@ from sluice.services.rehearse.policy import Policy
 from sluice.services.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline
 from sluice.services.rehearse.report import RehearsalReport
 from sluice.services.rehearse.statistics import TrialStatistics
-from sluice.services.target import Target
 
 LOG_LINES: Final = 10
 """The maximum number of progress lines in a log."""

@@ -7,7 +7,7 @@ from typing import Any
 from sluice_operator.simulation.time_to_verdict import StepFeasibility
 from sluice_operator.simulation.trial import TrialOutcome
 
-from sluice.services.durations import format_seconds
+from sluice.services.messages.durations import format_seconds
 from sluice.services.rehearse.statistics import Proportion, TrialStatistics
 
 COLUMNS = (

@@ -14,12 +14,12 @@ from sluice_ledger.monitoring import ReviewRow
 from sluice_ledger.records import Label
 from sluice_package.atomic_write import write_atomically
 
-from sluice.services.file_submission import Show, submit_records
-from sluice.services.notices import warn
-from sluice.services.outcome_files import LocatedRecord
+from sluice.services.installation.target import format_hint
+from sluice.services.labels.file_submission import Show, submit_records
+from sluice.services.labels.outcome_files import LocatedRecord
+from sluice.services.messages.notices import warn
 from sluice.services.review import label_studio, spreadsheet
 from sluice.services.review.queue import GivenLabel, ReviewQueue
-from sluice.services.target import format_hint
 
 
 def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> str:

@@ -14,10 +14,10 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import ReviewRow as ReviewRow  # noqa: PLC0414 - for the console
 
 from sluice.errors import InvalidInputError, NotFoundError
-from sluice.services.access import Right
-from sluice.services.ledger_access import open_named_ledger
+from sluice.services.installation.access import Right
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target
 from sluice.services.review.queue import GivenLabel, ReviewQueue, format_inputs
-from sluice.services.target import Target
 
 READ_REVIEWS: Final = Right(
     verb="get", kind=MODEL_DEPLOYMENT, subresource="reviews", role="sluice-reviewer"

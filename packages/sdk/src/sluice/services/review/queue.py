@@ -17,9 +17,9 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
 from sluice_ledger.records import Label
 from sluice_package.contract import Contract
 
-from sluice.services.ledger_access import open_named_ledger
-from sluice.services.notices import warn
-from sluice.services.target import Target, format_hint
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.notices import warn
 
 
 class GivenLabel(NamedTuple):
@@ -123,7 +123,7 @@ def warn_if_not_deployed(target: Target, name: str) -> None:
     """Warn if a cluster has no such deployment. Its rows in the ledger may outlive it."""
     if not target.is_cluster:
         return
-    from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+    from sluice.services.rollouts.status import open_rollouts  # noqa: PLC0415 - slow to import
 
     try:
         with suppress(ClusterError):  # a labeller needs no permission to read deployments

@@ -8,7 +8,7 @@ import pandas as pd
 from sluice_components.quarantine import write_spreadsheet
 from sluice_ledger.monitoring import ReviewRow
 
-from sluice.services import table_file
+from sluice.services.labels import table_file
 from sluice.services.review.packed_row import FIELD, MAX_CELL, pack_row, unpack_row
 from sluice.services.review.queue import GivenLabel, find_login, format_inputs
 

@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from sluice_base.masking import hide_passwords
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.phase import DEGRADED, Phase
-from sluice_core.text import hide_passwords
 from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.message import get_code
@@ -16,8 +16,8 @@ from sluice_ui.formats import capitalize
 from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
-from sluice.services.rollout_view import RolloutView, describe_overturned, name_models
-from sluice.services.rollouts import PENDING_MESSAGE, is_rejected
+from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
+from sluice.services.rollouts.view import RolloutView, describe_overturned, name_models
 
 FAILURES: Final = frozenset({"RolledBack", "Undone"})
 """The outcomes that reject a model."""

@@ -22,11 +22,11 @@ from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 
-from sluice.services.access import Right
-from sluice.services.rollout_actions import ActionResult, reject_repeated_undo, submit_action
+from sluice.services.installation.access import Right
+from sluice.services.installation.target import Target
 from sluice.services.rollout_page.steps import describe_step
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.actions import ActionResult, reject_repeated_undo, submit_action
+from sluice.services.rollouts.status import open_rollouts
 
 MAX_REASON: Final = 1024
 """The limit of a RolloutAction's `spec.reason`."""
@@ -276,7 +276,7 @@ def _match_offer(target: Target, body: Object, key: str, seen: Binding) -> Offer
     raise StaleActionError(f"{why}, so nothing was changed.")
 
 
-def submit_offer(  # noqa: PLR0913 - two are keyword-only
+def submit_offer(
     target: Target, name: str, key: str, seen: Binding, *, token: str, reason: str
 ) -> ActionResult:
     """Submit an action once, however often and from however many processes this is called.

@@ -17,6 +17,7 @@ from sluice_operator.rollout.gates import find_awaited_gates
 from sluice_operator.rollout.status import Status
 from sluice_ui.charts import Chart
 
+from sluice.services.installation.target import Target
 from sluice.services.rollout_page.charts import draw_traffic
 from sluice.services.rollout_page.headline import (
     FAILURES,
@@ -29,9 +30,8 @@ from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
-from sluice.services.rollout_view import ROLES, RolloutView, get_desired_weight, list_notes
-from sluice.services.rollouts import STOPPED, build_current_view, open_rollouts
-from sluice.services.target import Target
+from sluice.services.rollouts.status import STOPPED, build_current_view, open_rollouts
+from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
 
 _TONES: Final = {
     **dict.fromkeys(

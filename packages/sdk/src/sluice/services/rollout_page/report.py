@@ -8,10 +8,10 @@ from sluice_ui.formats import capitalize
 
 from sluice.services.history.explain import NumberedDecision, decisions_to_dict
 from sluice.services.history.source import ReplayedAttempt
+from sluice.services.messages.templates import render_report
 from sluice.services.rollout_page.headline import Headline, describe_ending
 from sluice.services.rollout_page.page import build_attempt_page
 from sluice.services.rollout_page.record import build_record
-from sluice.services.templates import render_report
 
 
 def write_report(

@@ -17,12 +17,12 @@ from sluice_ui.charts import Chart, Rule
 from sluice_ui.formats import format_number, format_percent
 
 from sluice.services.history.outcome import describe_proven_harm
-from sluice.services.hypotheses import ANY_AMOUNT, describe_harm
 from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
-from sluice.services.rollout_view import SHARE_METRICS, describe_concern
-from sluice.services.verdict_wording import describe_goal
+from sluice.services.rollouts.hypotheses import ANY_AMOUNT, describe_harm
+from sluice.services.rollouts.verdict_wording import describe_goal
+from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 MAX_SEGMENT_TILES: Final = 6
 """Further segments of a gate are rows in a table."""

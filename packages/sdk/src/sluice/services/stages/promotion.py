@@ -27,19 +27,21 @@ from sluice_operator.registry.uri import format_version, parse_alias, parse_vers
 from sluice_package.atomic_write import write_text_atomically
 from sluice_package.package import ModelPackage
 
-from sluice.services import local
-from sluice.services.attestations import (
+from sluice.services.approvals.attestations import (
     attest_package,
     build_object,
     open_stored,
     submit_to,
 )
-from sluice.services.audit_events import submit_event
-from sluice.services.cluster import apply as cluster
-from sluice.services.cluster.objects import ClusterObjects
-from sluice.services.notices import warn
-from sluice.services.registry_access import open_registry
-from sluice.services.rollouts import open_rollouts
+from sluice.services.audit_log.events import submit_event
+from sluice.services.installation.cluster import apply as cluster
+from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
+from sluice.services.local import control as local
+from sluice.services.messages.notices import warn
+from sluice.services.messages.usage import check_usage
+from sluice.services.rollouts.status import open_rollouts
 from sluice.services.stages.statements import (
     Expectation,
     StageStatement,
@@ -48,8 +50,6 @@ from sluice.services.stages.statements import (
     read_statement,
     verify_statement,
 )
-from sluice.services.target import Target
-from sluice.services.usage import check_usage
 
 _ATTEMPTS: Final = 10
 _SITE_FIELDS: Final = ("stream", "retraining")

@@ -7,10 +7,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Self
 
+from sluice_base.errors import InvalidValueError
 from sluice_core.api.governance import GovernancePolicy, KeyUse, StageRequirement, TrustedKey
-from sluice_core.api.scalars import format_duration, parse_duration
+from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.errors import InvalidValueError, SpecError
+from sluice_core.errors import SpecError
 from sluice_core.governance.evidence import select_signers
 from sluice_core.phase import Phase
 from sluice_core.signing.errors import SigningError
@@ -23,9 +24,10 @@ from sluice_operator.controller.stage_claims import list_standings
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
 
-from sluice.services.keys import read_public_key
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
+from sluice.services.installation.target import Target
+from sluice.services.messages.durations import parse_option
+from sluice.services.packages.keys import read_public_key
+from sluice.services.rollouts.status import open_rollouts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,7 +137,7 @@ def export_statement(target: Target, name: str, digest: str, to: Path | None) ->
     return found
 
 
-def verify_file(  # noqa: PLR0913 - each is an option of the command
+def verify_file(
     target: Target, file: Path, *, key: Path | None, stage: str, min_soak: str, digest: str
 ) -> StageStatement:
     """Verify a statement with a key, or else with the policy of the target.
@@ -231,7 +233,7 @@ def _require_stage(rollouts: Rollouts, name: str) -> None:
 
 def _parse_soak(text: str) -> timedelta:
     try:
-        return parse_duration(text)
+        return parse_option(text)
     except InvalidValueError as error:
         raise SpecError(f"--min-soak: {error}", code=error.code) from None
 

@@ -37,7 +37,7 @@ _LONGEST_NAME: Final = 63
 _TIMEOUTS: Final = PodTimeouts(poll=1.0)
 
 
-def start_job(  # noqa: PLR0913 - two are optional
+def start_job(
     api: KubernetesClient,
     project: Project,
     cluster: ClusterTarget,
@@ -178,7 +178,7 @@ class TrainingJob:
             if "result" in report:
                 return report
             if "error" in report:
-                raise self._failure(report["error"], report["code"])
+                raise self._failure(report["error"], report["code"], report.get("cause_code", ""))
             if has_ended(pod):
                 problem = find_problem(pod)
                 raise self._failure(problem.text if problem else "it ended without a result")
@@ -241,10 +241,11 @@ class TrainingJob:
                     raise
             time.sleep(self.timeouts.poll)
 
-    def _failure(self, reason: str, code: str = "") -> PipelineError:
+    def _failure(self, reason: str, code: str = "", cause_code: str = "") -> PipelineError:
         return PipelineError(
             f"Job {self.name} failed: {reason} (log: `{self.log_command}`)",
             code=code or "PodFailed",
+            cause_code=cause_code,
         )
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from sluice_pipelines.module_runner import ModuleRunner, fork_module_runner
 from sluice_pipelines.progress import show_progress
 
-from sluice.services.notices import show_steps
+from sluice.services.messages.notices import show_steps
 
 if TYPE_CHECKING:
     from sluice.services.training.summary import Summary

@@ -7,7 +7,8 @@ from typing import Any
 
 from pydantic import ValidationError
 from sluice_components.errors import ComponentError, ProjectError
-from sluice_components.project.config import Registration, StatedObjective
+from sluice_components.project.config import Registration
+from sluice_components.project.target import StatedObjective
 from sluice_components.registry import CHAMPION
 from sluice_core.errors import ModelNotFoundError
 from sluice_package.errors import PackageError
@@ -17,8 +18,8 @@ from sluice_package.objective import (
     read_objective,
 )
 
-from sluice.services.registry_access import Registry, open_registry
-from sluice.services.target import Target
+from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.target import Target
 
 
 def parse_objective(goal: str | None, costs: Mapping[str, Any] | None) -> StatedObjective | None:

@@ -15,12 +15,13 @@ from sluice_components.draft.project import Draft
 from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
 from sluice_components.project.avro_schemas import list_schema_files
-from sluice_components.project.config import Project, StatedObjective
+from sluice_components.project.config import Project
 from sluice_components.project.load import build_project
 from sluice_components.project.shared_views import inline_views, list_view_files
+from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
-from sluice.services.cluster.sources import list_local_files, list_local_tables
+from sluice.services.installation.cluster.sources import list_local_files, list_local_tables
 from sluice.services.project import parse_source, require_name, write_project_file
 
 FILE: Final = "sluice.yaml"
@@ -36,7 +37,7 @@ class PreparedProject:
     """What was inferred from the table."""
 
 
-def infer_text(  # noqa: PLR0913 - the last one is optional
+def infer_text(
     name: str,
     path: str,
     base: Path,

@@ -33,9 +33,9 @@ from sluice_pipelines.settings import (
 )
 from sluice_pipelines.train import ClusterTarget
 
-from sluice.services.cluster.sources import reject_local_tables
-from sluice.services.notices import inform, show_steps
-from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.cluster.sources import reject_local_tables
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.notices import inform, show_steps
 from sluice.services.training.summary import summarize
 
 Plain = dict[str, Any]
@@ -162,7 +162,7 @@ def train_in_kubeflow(options: PipelineOptions, *, wait: bool, key: str = "") ->
     )
 
 
-def start_run(  # noqa: PLR0913 - three are keyword-only
+def start_run(
     settings: ClusterSettings,
     name: str,
     text: str,

@@ -13,7 +13,7 @@ from sluice_components.table.declared import CATEGORY, declare_field
 from sluice_components.workspace import make_workspace
 
 from sluice.errors import InvalidInputError
-from sluice.services.frames import to_frame
+from sluice.services.tables.frames import to_frame
 
 _DIGITS: Final = 16
 

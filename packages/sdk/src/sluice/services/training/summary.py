@@ -20,7 +20,7 @@ from sluice_pipelines.result_text import (
 )
 from sluice_pipelines.runner import TrainingResult
 
-from sluice.services.target import DEFAULT_WORKSPACE
+from sluice.services.installation.target import DEFAULT_WORKSPACE
 
 _SHOWN: Final = 10
 """The number of dropped features that are listed on the terminal."""
@@ -124,7 +124,7 @@ def format_next_step(result: TrainingResult, alias: str, workspace: Path) -> str
     name = result.model_name
     file = Path(f"{name}.yaml")
     if file.exists():
-        from sluice.services.deployment_file import advise_on_file  # noqa: PLC0415 - slow to import
+        from sluice.services.policy.deployment_file import advise_on_file  # noqa: PLC0415 - slow to import
 
         return advise_on_file(file, name, result.version, alias, result.digest)
     where = "" if workspace == DEFAULT_WORKSPACE else f" -w {shlex.quote(str(workspace))}"

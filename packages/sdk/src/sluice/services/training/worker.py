@@ -41,14 +41,18 @@ def main(request: Path) -> int:
     with fork_module_runner() as runner, os.fdopen(os.dup(1), "w") as log:
         from sluice_pipelines.errors import PipelineFailedError  # noqa: PLC0415
 
-        from sluice.services.error_messages import KNOWN_ERRORS  # noqa: PLC0415
+        from sluice.services.messages.error_messages import KNOWN_ERRORS  # noqa: PLC0415
 
         reporter = _Reporter(log)
         try:
             outcome = _train(json.loads(request.read_bytes()), runner, reporter)
         except PipelineFailedError as error:
             log.write(Path(error.log).read_text(encoding="utf-8", errors="replace") + "\n")
-            outcome = {"error": f"{error.step}: {error.reason}", "code": error.code}
+            outcome = {
+                "error": f"{error.step}: {error.reason}",
+                "code": error.code,
+                "cause_code": error.cause_code,
+            }
         except KNOWN_ERRORS as error:
             outcome = {"error": str(error), "code": getattr(error, "code", "")}
         reporter.send(**outcome)

@@ -1,0 +1,146 @@
+"""The sections of the project file that state what the model predicts, and its objective."""
+
+import math
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Annotated, Any, Final, Literal, Self
+
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+    model_validator,
+)
+from pydantic.json_schema import WithJsonSchema
+from sluice_base.errors import InvalidValueError
+from sluice_package.objective import (
+    Goal,
+)
+from sluice_package.schema import Column, ColumnType
+
+from sluice_components.project.field_types import (
+    ColumnName,
+    Section,
+)
+
+
+class Task(StrEnum):
+    """The type of prediction task."""
+
+    CLASSIFICATION = "classification"
+    REGRESSION = "regression"
+
+
+DEFAULT_COVERAGE: Final = 0.9
+"""Default coverage of prediction intervals."""
+
+
+def _default_name(values: dict[str, Any]) -> str:
+    column = values.get("column", "target")
+    return str(column) if values.get("above") is None else f"{column}_above"
+
+
+def _parse_class(value: Any) -> Any:
+    """Return the canonical text of a class that YAML read as an integer or a boolean."""
+    return str(int(value)) if isinstance(value, int) else value
+
+
+AUTO: Final = "auto"
+"""The value of `target.threshold` with which training chooses the threshold."""
+
+
+def _parse_threshold(value: Any, parse: ValidatorFunctionWrapHandler) -> Any:
+    try:
+        return parse(value)
+    except ValidationError:
+        raise InvalidValueError(
+            "must be a number above 0 and below 1, or `auto`", code="OutOfRange"
+        ) from None
+
+
+class Target(Section):
+    """What the model predicts: the value of a column, or whether it is above a limit."""
+
+    column: ColumnName
+    """The schema column that contains the ground truth."""
+    above: float | None = None
+    """Makes the target binary: 1 if the column is above this number, otherwise 0."""
+    task: Task | None = None
+    """`regression` predicts a number and `classification` predicts a class.
+
+    Defaults to regression for a float column without `above`, and to classification otherwise.
+    """
+    interval: float | None = Field(default=None, ge=0, lt=1)
+    """Coverage of prediction intervals (regression only). Defaults to 0.9, and 0 disables them."""
+    positive: Annotated[
+        str | None,
+        BeforeValidator(_parse_class),
+        WithJsonSchema({"type": ["string", "integer", "boolean"]}),
+    ] = None
+    """The positive class for `threshold`, precision, recall and fairness rates (two classes only).
+
+    Defaults to the second class in sorted order, such as 1 or `yes`.
+    """
+    threshold: Annotated[
+        Annotated[float, Field(gt=0, lt=1)] | Literal["auto"] | None,
+        WrapValidator(_parse_threshold),
+    ] = None
+    """Predict the positive class if its probability is at least this value. The default is to
+    predict the more likely class.
+
+    `auto` chooses it by cross-validation: to minimize `objective.costs` if they are set, and
+    otherwise to predict the positive class as often as it occurs.
+    """
+    name: ColumnName = Field(default_factory=_default_name)
+    """Name of the target. Defaults to the column name, plus `_above` if `above` is set."""
+
+    @model_validator(mode="after")
+    def _one_task(self) -> Self:
+        if self.above is not None and self.task is Task.REGRESSION:
+            raise InvalidValueError(
+                "`above` makes the target binary, which conflicts with `task: regression`; remove "
+                "one of them",
+                code="ConflictingFields",
+            )
+        return self
+
+
+def _require_cost(value: float) -> float:
+    if not 0 < value < math.inf:
+        raise InvalidValueError(
+            f"a cost must be a finite number above 0, but it is {value:g}; only the ratio matters, "
+            "so use a small number for a cheap error",
+            code="OutOfRange",
+        )
+    return value
+
+
+class ErrorCosts(Section):
+    """The costs of a binary classifier's errors, in any one unit."""
+
+    false_positive: Annotated[float, AfterValidator(_require_cost)]
+    """Cost of a false alarm. It must be above 0."""
+    false_negative: Annotated[float, AfterValidator(_require_cost)]
+    """Cost of missing a row of the positive class. It must be above 0."""
+
+
+class StatedObjective(Section):
+    """What the model is for. Training, rollouts and monitoring choose their measures from it."""
+
+    goal: Goal
+    """`detect` a rare class, `classify`, `score` with a probability, or estimate an `amount`."""
+    costs: ErrorCosts | None = None
+    """The costs of errors (two classes only). `target.threshold: auto` minimizes them."""
+    inferred: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether `sluice.train` chose the goal, so that it does not count as your declaration."""
+
+
+def find_task(target: Target, columns: Iterable[Column]) -> Task:
+    """Return the configured task, or infer it from the target column."""
+    if target.task is not None:
+        return target.task
+    is_float = any(c.name == target.column and c.type is ColumnType.FLOAT for c in columns)
+    return Task.REGRESSION if is_float and target.above is None else Task.CLASSIFICATION

@@ -1,0 +1,1 @@
+"""The basics that all packages of Sluice share."""

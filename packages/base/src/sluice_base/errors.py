@@ -1,0 +1,59 @@
+"""The base class of Sluice's expected errors. Any other exception is a bug."""
+
+from collections.abc import Mapping
+from copy import copy
+from typing import Any, Final, Self
+
+CODE_MARK: Final = "Error code: "
+"""The start of the log line with which a process passes the code of its error to its parent."""
+
+
+class CodedError(Exception):
+    """An error that callers can inspect without parsing its message.
+
+    The message is the problem, followed by the hint.
+
+    Attributes:
+        code: A stable identifier of the cause. Defaults to the class name without `Error`.
+        cause_code: The code of the error in a pipeline step that caused this one, or else `code`.
+        problem: What failed, and where.
+        hint: What to do about it. Empty if the problem includes the remedy.
+        params: The values that callers need, such as the file that differs.
+    """
+
+    def __init__(
+        self,
+        *args: object,
+        code: str = "",
+        cause_code: str = "",
+        hint: str = "",
+        params: Mapping[str, str] | None = None,
+    ) -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        self.cause_code = cause_code or self.code
+        self.problem = str(self)
+        self.hint = hint
+        self.params = dict(params or {})
+        if hint:
+            self.args = (f"{self.problem}; {hint}",)
+
+    def with_hint(self, hint: str) -> Self:
+        """Return a copy with another hint, for a caller that knows a better remedy."""
+        other = copy(self)
+        other.hint, other.args = hint, (f"{self.problem}; {hint}",)
+        return other
+
+    def __reduce__(self) -> tuple[Any, ...]:  # type: ignore[explicit-override]  # needs Python 3.12
+        """Copy and pickle without calling the constructor, whose parameters differ by subclass."""
+        return _restore, (type(self), self.args), self.__dict__
+
+
+class InvalidValueError(CodedError, ValueError):
+    """A field or setting has an invalid value. Validators raise it for pydantic to collect."""
+
+
+def _restore(kind: type[CodedError], args: tuple[object, ...]) -> CodedError:
+    error = kind.__new__(kind)
+    error.args = args
+    return error

@@ -1,0 +1,97 @@
+"""Proxy selection and trusted CA certificates for user-configured URLs.
+
+Environment variables have the same meaning as in curl. The local machine, and Kubernetes Services
+from inside a Pod, always bypass the proxy, because many Pods have one for external traffic.
+
+Source: https://everything.curl.dev/usingcurl/proxies/env.html
+"""
+
+import re
+import ssl
+from collections.abc import Mapping
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from typing import Final
+from urllib.parse import urlsplit
+
+CA_FILE: Final = "SSL_CERT_FILE"
+_VARIABLES: Final = {
+    "http": ("http_proxy", "all_proxy", "ALL_PROXY"),  # CGI lets clients set HTTP_PROXY
+    "https": ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"),
+}
+_IN_POD: Final = "KUBERNETES_SERVICE_HOST"
+
+
+def find_proxy(url: str, environment: Mapping[str, str]) -> str | None:
+    """Return the HTTP proxy for a URL, or None to connect directly.
+
+    Other proxy types, such as SOCKS, and invalid addresses are ignored.
+    """
+    place = urlsplit(url)
+    host = (place.hostname or "").rstrip(".")
+    names = _VARIABLES.get(place.scheme, ())
+    proxy = next((found for name in names if (found := environment.get(name, "").strip())), "")
+    if not proxy or _is_in_cluster(host, environment) or is_excluded(host, environment):
+        return None
+    proxy = proxy if "://" in proxy else f"http://{proxy}"
+    return proxy if _is_http(proxy) else None
+
+
+def is_excluded(host: str, environment: Mapping[str, str]) -> bool:
+    """Return whether a host is local, or `NO_PROXY` lists it, a parent domain or its network."""
+    address = _parse_address(host)
+    if host == "localhost" or (address is not None and address.is_loopback):
+        return True
+    exceptions = environment.get("no_proxy") or environment.get("NO_PROXY", "")
+    for rule in re.split(r"[,\s]+", exceptions.lower()):
+        name = rule.lstrip("*").strip("[].")
+        if rule == "*" or (name and f".{host}".endswith(f".{name}")):
+            return True
+        with suppress(ValueError):
+            if address is not None and address in ip_network(name, strict=False):
+                return True
+    return False
+
+
+def format_proxy(proxy: str | None) -> str:
+    """Return a message suffix that names the proxy without credentials, or an empty string."""
+    if proxy is None:
+        return ""
+    place = urlsplit(proxy)
+    return f" (via proxy {place.scheme}://{place.netloc.rpartition('@')[2]})"
+
+
+def load_authorities(environment: Mapping[str, str]) -> ssl.SSLContext | bool:
+    """Load the CAs from `SSL_CERT_FILE`, or return True to use the default public CAs.
+
+    An unreadable file is ignored. The first connection that needs it then fails with a message that
+    names the variable.
+    """
+    if file := environment.get(CA_FILE):
+        with suppress(OSError, ssl.SSLError):
+            return ssl.create_default_context(cafile=file)
+    return True
+
+
+def _is_http(proxy: str) -> bool:
+    try:
+        place = urlsplit(proxy)
+        return place.scheme in {"http", "https"} and bool(place.hostname) and place.port != 0
+    except ValueError:  # the port is not a number
+        return False
+
+
+def _is_in_cluster(host: str, environment: Mapping[str, str]) -> bool:
+    """Return whether this is a Pod, and the host is in its cluster, such as `ledger.sluice`."""
+    if _IN_POD not in environment:
+        return False
+    if (address := _parse_address(host)) is not None:
+        return address.is_private
+    return host.count(".") <= 1 or bool(re.search(r"\.svc(\.|$)|\.cluster\.local$", host))
+
+
+def _parse_address(host: str) -> IPv4Address | IPv6Address | None:
+    try:
+        return ip_address(host)
+    except ValueError:
+        return None

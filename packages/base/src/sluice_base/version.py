@@ -1,0 +1,6 @@
+"""The version of Sluice. `make version` changes it."""
+
+from typing import Final
+
+VERSION: Final = "0.3.0-dev0"
+"""The version of the packages and charts, and the tag of the images."""

@@ -1,0 +1,1 @@
+"""Deploys a model, from Python or from the task of an orchestrator."""

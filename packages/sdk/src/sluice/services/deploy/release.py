@@ -1,0 +1,336 @@
+"""Deploys one model: creates its ModelDeployment, or changes the model of an existing one."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
+from pathlib import Path
+from threading import Lock
+from typing import Any, Final
+
+from sluice_components.errors import RegistrationError
+from sluice_components.register.audit import build_registration_event
+from sluice_components.register.signatures import copy_signatures, read_signatures
+from sluice_components.register.stage import RegistryLocation, copy_version
+from sluice_core.api.gate import Labels
+from sluice_core.api.load import Documents, parse_documents
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import ModelNotFoundError, SpecError
+from sluice_core.types import REGISTRY_PREFIX
+from sluice_kube.errors import ConflictError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_operator.registry.uri import format_version, parse_alias, parse_version
+from sluice_operator.rollout.quality import find_quality_gates
+from sluice_package.package import ModelPackage
+
+from sluice.services.approvals.attach import attach_to_deployments, is_governed
+from sluice.services.audit_log.events import forward_training, submit_event
+from sluice.services.installation.cluster import apply as cluster
+from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.model_version import ModelVersion
+from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.local import control as local
+from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.notices import inform, warn
+from sluice.services.policy.deployment_file import (
+    build_default_gate,
+    build_spec,
+    inspect_cluster,
+    report_draft,
+)
+from sluice.services.policy.label_options import is_same_declaration
+from sluice.services.project import require_name
+from sluice.services.rollouts.status import open_rollouts
+from sluice.services.rollouts.waiting import (
+    Model,
+    find_first_attempt,
+    list_revisions,
+    list_stable_revisions,
+)
+
+_ATTEMPTS: Final = 10
+_DEPLOYING: Final = Lock()
+"""Two threads must not both find a deployment missing and create it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeployRequest:
+    """A model, and how to deploy it."""
+
+    model: ModelVersion | str
+    name: str
+    """The name of the deployment. If it is empty, the model's name is used."""
+    has_labels: bool
+    policy: Mapping[str, Any]
+    """Fields of the spec that replace the default or current ones. None removes a field."""
+    labels: Labels | None = None
+    """How labels arrive, for the default policy of a new deployment."""
+    annotate: Callable[[Object, Model], Mapping[str, str]] = lambda _body, _model: {}
+    """Returns annotations to write with the spec, for the current object and the exact model."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Release:
+    """A model that the installation can load."""
+
+    uri: str
+    """The URI for the spec, which may be an alias."""
+    model: Model
+    open_package: Callable[[], AbstractContextManager[ModelPackage]]
+    must_pin: bool = False
+    """Whether a GovernancePolicy requires the digest in the spec."""
+
+
+class _Place:
+    """An installation. Its registry is opened on first use, because a URL does not need it."""
+
+    def __init__(self, target: Target, workspace: Path, resources: ExitStack) -> None:
+        self.target, self.rollouts = target, open_rollouts(target)
+        self._workspace, self._resources = workspace, resources
+
+    @cached_property
+    def registry(self) -> Registry:
+        return self._resources.enter_context(open_registry(self.target, self._workspace, None))
+
+
+def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tuple[str, Model]:
+    """Deploy a model, and return the deployment's name and the exact model.
+
+    In local mode, this starts Sluice if necessary.
+
+    Raises:
+        SpecError: The request is invalid, or the model is in another workspace or cluster.
+        ModelNotFoundError: The model is not registered.
+        RegistrationError: The registry has another package under the model's URI.
+    """
+    name = choose_name(request)
+    fields = request.policy.get("model") or {}
+    if not isinstance(fields, Mapping) or {"uri", "digest"} & fields.keys():
+        raise SpecError(
+            "`policy` must not specify model.uri or model.digest; pass the model as the first"
+            " argument",
+            code="ConflictingArguments",
+        )
+    if request.labels and "gates" in request.policy:
+        raise SpecError(
+            "`label_maturity` applies only to default gates; set `labels` on a gate in `policy`",
+            code="ConflictingArguments",
+        )
+    if not target.is_cluster:
+        _check_local(target, workspace, request.model)
+    with _DEPLOYING, ExitStack() as resources:
+        place = _Place(target, workspace, resources)
+        body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
+        release = _prepare(place, request.model)
+        if is_governed(place.rollouts, body or {"spec": request.policy}):
+            release = _pin(release, body or {})
+        (_update if body else _create)(place, name, release, request)
+    if release.must_pin:
+        attach_to_deployments(target, [name], workspace)
+    if not target.is_cluster:
+        local.ensure_running(target.home, workspace)
+    return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
+
+
+def choose_name(request: DeployRequest) -> str:
+    """Return the name of the deployment."""
+    uri = str(request.model)
+    named = parse_version(uri) or parse_alias(uri)
+    if named is None and (uri.startswith(REGISTRY_PREFIX) or "://" not in uri):
+        raise SpecError(
+            f"{uri}: invalid model URI; use models:/NAME/NUMBER, models:/NAME@ALIAS, or the URL of"
+            " a package, such as file:///FOLDER",
+            code="InvalidModelUri",
+        )
+    if not (name := request.name or (named.name if named else "")):
+        raise SpecError(
+            "a model outside the registry has no name; pass `name`", code="MissingArgument"
+        )
+    require_name(name)
+    return name
+
+
+def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> None:
+    if isinstance(model, ModelVersion) and model.workspace is None:
+        raise SpecError(
+            f"{model} is registered in a cluster, but this client uses local mode; use"
+            " Client(namespace=...)",
+            code="ModelInCluster",
+        )
+    own = model.workspace if isinstance(model, ModelVersion) else None
+    if own and own.resolve() != workspace.resolve():
+        raise SpecError(
+            f"{model} is registered in the workspace {own}, but this client uses {workspace}; use"
+            f" Client(workspace={str(own)!r})",
+            code="WorkspaceMismatch",
+        )
+    local.check_workspace(target.home, workspace)
+
+
+def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
+    """Resolve a model to a version in the registry, after copying a local one to a cluster."""
+    if isinstance(model, str) and not model.startswith(REGISTRY_PREFIX):
+        opener = partial(_open_location, model, place)
+        return _Release(uri=model, model=Model(uri=model), open_package=opener)
+    registry = place.registry
+    uri, digest = (model, "") if isinstance(model, str) else (model.uri, model.digest)
+    if isinstance(model, ModelVersion) and model.workspace and registry.target.is_cluster:
+        uri = _publish(model, model.workspace, registry)
+    found = registry.find_version(uri)
+    _check_digest(registry, uri, found.digest, digest)
+    exact = Model(uri=format_version(found.name, found.version), digest=found.digest)
+    return _Release(uri=uri, model=exact, open_package=partial(registry.open_package, exact.uri))
+
+
+def _pin(release: _Release, body: Object) -> _Release:
+    if not release.model.digest:
+        try:
+            with release.open_package() as package:
+                release = replace(release, model=replace(release.model, digest=package.digest))
+        except KNOWN_ERRORS:  # a rollback must work without access to the package
+            if not any(map(release.model.matches, list_stable_revisions(body))):
+                raise
+    return replace(release, must_pin=True)
+
+
+@contextmanager
+def _open_location(uri: str, place: _Place) -> Iterator[ModelPackage]:
+    from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
+    from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
+
+    with open_model(ModelChoice(uri=uri), place.registry.uri) as (_, package):
+        yield package
+
+
+def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
+    """Copy a local version to a cluster's registry, and return its URI there."""
+    with open_registry(Target(), workspace, None) as own, own.open_package(model.uri) as package:
+        _check_digest(own, model.uri, package.digest, model.digest)
+        place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
+        copied = copy_version(package.folder, place)
+        forward_training(registry.target, workspace, package.digest)
+        event = build_registration_event(package, copied, "", is_copy=not package.is_imported)
+        submit_event(registry.target, event)
+        signatures = read_signatures(own.find_version(model.uri).source, own.uri)
+        copy_signatures(signatures, copied, registry.uri)
+    uri = format_version(copied.name, copied.version)
+    with registry.open_package(uri) as stored:  # verifies the files that model servers will load
+        _check_digest(registry, uri, stored.digest, model.digest)
+    inform(f"published {model} as {uri} in {registry.place}")
+    return uri
+
+
+def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> None:
+    if expected not in {"", found}:
+        raise RegistrationError(
+            f"{registry.place}: {uri} is another model there, with the digest {found or 'unknown'}"
+            f" instead of {expected}; train the model again, or pass the URI to deploy that one",
+            code="DigestMismatch",
+        )
+
+
+def _create(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
+    target = place.target
+    needs_token = "access" not in request.policy and inspect_cluster(place.registry)[1]
+    spec: Object = {}
+    if not {"strategy", "gates"} <= request.policy.keys():
+        with release.open_package() as package:
+            gate = build_default_gate(package, has_labels=request.has_labels, labels=request.labels)
+        if "gates" in request.policy:  # the default steps must not await gates that it lacks
+            gate = replace(gate, companions=())
+        else:
+            report_draft(target, name, gate, request.labels)
+        spec = build_spec(gate)
+    spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
+    # With the digest, a version number that a recreated registry reuses is another revision.
+    digest = "" if parse_alias(release.uri) else release.model.digest
+    spec = _merge_spec({**spec, "model": {}}, request.policy, Model(uri=release.uri, digest=digest))
+    wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
+    if not target.is_cluster:
+        local.apply_documents(wanted, target.home, Path.cwd())
+        return
+    cluster.apply_documents(wanted, "policy", target, lambda one: inform(f"{one} created"))
+    if needs_token:
+        hint = format_hint(target, "token", "create", name, "CLIENT")
+        warn(f"{name} requires a token, because the cluster's gateway may require one; run {hint}")
+
+
+def _update(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
+    target, rollouts = place.target, place.rollouts
+
+    def write() -> None:
+        body = rollouts.find(name)
+        if "deletionTimestamp" in body["metadata"]:
+            raise SpecError(
+                f"{name} is still being deleted; deploy it again once it is gone",
+                code="ObjectBeingDeleted",
+            )
+        model = _choose_model(place, body, release)
+        spec = _merge_spec(body["spec"], request.policy, model)
+        metadata = body["metadata"]
+        if added := request.annotate(body, release.model):
+            metadata = metadata | {"annotations": {**metadata.get("annotations", {}), **added}}
+        kept = {key: metadata.get(key) for key in ("name", "labels", "annotations")}
+        wanted = _parse(kept, spec)
+        if target.is_cluster:
+            objects = ClusterObjects(target)
+            objects.in_force(wanted.deployments[0].spec, wanted.gates)  # checks its templates
+            objects.api.replace(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
+        else:
+            local.apply_documents(wanted, target.home, Path.cwd())
+        if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
+            warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
+        _warn_about_kept_policy(name, wanted.deployments[0].spec, request)
+
+    for _ in range(_ATTEMPTS - 1):
+        with suppress(ConflictError):  # the operator also writes to the object
+            write()
+            return
+    write()
+
+
+def _warn_about_kept_policy(name: str, spec: Spec, request: DeployRequest) -> None:
+    if not request.has_labels and find_quality_gates(spec):
+        warn(f"{name} keeps its policy, which needs labels; to change it, pass `policy`")
+    declared = (gate.labels for gate in spec.gates if gate.labels)
+    if request.labels and not any(is_same_declaration(one, request.labels) for one in declared):
+        warn(
+            f"{name} keeps its policy, so `label_maturity` and `label_default` have no effect; to"
+            " change the `labels` of its gates, pass `policy`"
+        )
+
+
+def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
+    """Return the URI and the digest for the spec of an existing deployment."""
+    current = body["spec"]["model"]
+    if parse_alias(release.uri):
+        return Model(uri=release.uri)
+    if parse_alias(current["uri"]) and parse_version(release.uri) and not current.get("digest"):
+        with suppress(ModelNotFoundError):
+            found = place.registry.find_version(current["uri"])
+            if format_version(found.name, found.version) == release.model.uri:
+                return Model(uri=current["uri"])
+    # The digest is part of a revision's identity. A model that is serving or was rolled back must
+    # keep its revision, or it would be rolled out again.
+    known = (one for one in list_revisions(body) if release.model.matches(one))
+    if release.must_pin:  # any other revision without a digest could never be approved
+        stable = {one["name"] for one in list_stable_revisions(body)}
+        known = (one for one in known if one.get("digest") or one["name"] in stable)
+    if (revision := next(known, None)) is not None:
+        return Model(uri=release.uri, digest=revision.get("digest", ""))
+    # A digest that the owner did not specify would block the owner's next change of the URI.
+    return release.model if current.get("digest") or release.must_pin else Model(uri=release.uri)
+
+
+def _merge_spec(spec: Object, policy: Mapping[str, Any], model: Model) -> Object:
+    merged = {key: value for key, value in {**spec, **policy}.items() if value is not None}
+    fields = {**spec["model"], **(policy.get("model") or {}), "uri": model.uri}
+    fields["digest"] = model.digest or None
+    return merged | {"model": {key: value for key, value in fields.items() if value is not None}}
+
+
+def _parse(metadata: Object, spec: Object) -> Documents:
+    kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
+    metadata = {key: value for key, value in metadata.items() if value}
+    return parse_documents([{**kind, "metadata": metadata, "spec": spec}])

@@ -1,0 +1,1 @@
+"""Submits labels and events, and exports the rows of the ledger."""

@@ -1,0 +1,192 @@
+"""Submits the labels or events of a file for a command, and summarizes the result by line."""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
+
+from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
+from sluice_ledger.errors import LedgerError, Refusal, StoreError
+from sluice_ledger.records import KpiEvent, Label
+
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.labels.outcome_files import LocatedRecord, Record, format_request_row
+from sluice.services.messages.notices import warn
+
+BATCH = 5_000
+"""The number of records per write, so that model servers and the controller can write in
+between."""
+_MAX_SHOWN = 10
+"""The number of lines that are listed individually. The rest are counted."""
+Show = Callable[[str], None]
+
+
+def submit_labels(
+    target: Target,
+    url: str | None,
+    show: Show,
+    labels: Sequence[LocatedRecord[Label]],
+    doubtful: Collection[str],
+) -> int:
+    """Submit the result of `read_labels`, and return the number rejected as conflicting.
+
+    Raises:
+        LedgerError: Some labels were rejected.
+    """
+    with open_named_ledger(target, url, "label", may_create=True) as opened:
+        if not doubtful:
+            return submit_records(target, "labels", show, (labels, opened.take_labels))
+        sure = [one for one in labels if one.record.request_id not in doubtful]
+        others = [one for one in labels if one.record.request_id in doubtful]
+        take_answered = partial(opened.take_labels, answered_only=True)
+        parts = (sure, opened.take_labels), (others, take_answered)
+        return submit_records(target, "labels", show, *parts)
+
+
+def submit_events(
+    target: Target, url: str | None, show: Show, events: Sequence[LocatedRecord[KpiEvent]]
+) -> int:
+    """Submit events, and return the number rejected as conflicting.
+
+    Raises:
+        LedgerError: Some events were rejected.
+    """
+    with open_named_ledger(target, url, "label", may_create=True) as opened:
+        return submit_records(target, "events", show, (events, opened.take_events))
+
+
+def submit_records(
+    target: Target,
+    what: str,
+    show: Show,
+    *parts: tuple[Sequence[LocatedRecord[Record]], Callable[[Iterable[Record]], BatchResult]],
+) -> int:
+    """Submit records, show a summary, and return the number that conflict with earlier ones.
+
+    Args:
+        target: The installation, for suggested commands.
+        what: The name of the records in messages.
+        show: Receives the summary.
+        parts: Pairs of records and the function that submits them.
+
+    Raises:
+        LedgerError: The ledger rejected some records. The message lists their lines.
+    """
+    counts: Counter[str] = Counter()
+    contradictions: list[str] = []
+    refused: list[tuple[str, Refusal]] = []
+    unpredicted: dict[str, None] = {}
+    retention_days = 0
+    batches = (
+        (records[start : start + BATCH], take)
+        for records, take in parts
+        for start in range(0, max(len(records), 1), BATCH)  # check the ledger even if empty
+    )
+    for batch, take in batches:
+        try:
+            taken = take([one.record for one in batch])
+        except StoreError:
+            if counts:
+                warn(
+                    f"{batch[0].location}: submission stopped at this line after"
+                    f" {_format_new(counts, what)}; submit the whole file again, because duplicates"
+                    " are ignored"
+                )
+            raise
+        counts.update({name: getattr(taken, name) for name in _COUNTS})
+        contradictions += _format_contradictions(taken.contradictions, batch)
+        unpredicted |= dict.fromkeys(taken.unpredicted)
+        retention_days = taken.retention_days or retention_days
+        refused += ((batch[one.index].location, one) for one in taken.refused)
+    show(_format_summary(target, what, counts, contradictions))
+    if unpredicted:
+        shown = ", ".join(map(repr, list(unpredicted)[:_MAX_SHOWN]))
+        warn(
+            f"no model has predicted {shown} recently, so these labels count as errors; if they are"
+            " other names for the model's classes, use the model's names and submit them with"
+            " --correct"
+        )
+    ids = [one.record.request_id for records, _ in parts for one in records]
+    if ids and counts["unanswered"] == len(ids):
+        _warn_about_ids(what, ids)
+    if retention_days:
+        warn(explain_expiry(what, retention_days))
+    if refused:
+        raise LedgerError(_format_refusals(what, refused), code="RecordsRejected")
+    return counts["contradicting"]
+
+
+_COUNTS = ("new", "unanswered", "corrected", "contradicting", "erased")
+
+
+def _warn_about_ids(what: str, ids: Sequence[str]) -> None:
+    """Warn that no request ID matches a prediction, which is usually a mistake."""
+    cut = (
+        "; spreadsheets remove leading zeros, so if your IDs have any, import that column as text"
+        if all(map(str.isdecimal, ids)) and not any(one.startswith("0") for one in ids)
+        else ""
+    )
+    warn(
+        f"none of these {what} matches a prediction yet; compare the first request_id, {ids[0]!r},"
+        f" with the IDs of your requests{cut}"
+    )
+
+
+def _format_new(counts: Counter[str], what: str) -> str:
+    return f"{counts['new']} new {what.removesuffix('s') if counts['new'] == 1 else what}"
+
+
+def _format_summary(
+    target: Target, what: str, counts: Counter[str], contradictions: Sequence[str]
+) -> str:
+    """Summarize the counts of a submission in one line, starting like `2 new labels`."""
+    parts = [_format_new(counts, what)]
+    if counts["unanswered"]:
+        answered = counts["new"] - counts["unanswered"]
+        verb = "matches" if answered == 1 else "match"
+        parts.append(f"{answered} {verb} a prediction so far")
+    if counts["corrected"]:
+        abort, retry = (format_hint(target, "rollout", verb) for verb in ("abort", "retry"))
+        parts.append(
+            f"{counts['corrected']} corrected (Paired gates count the correction, but Harm is"
+            " final; the monitor and other gates that already counted the earlier label keep using"
+            f" it; to judge a rollout again, run {abort} and {retry})"
+        )
+    if counts["erased"]:
+        parts.append(f"{counts['erased']} ignored for erased requests")
+    if count := counts["contradicting"]:
+        one = count == 1
+        verb = (
+            "conflicts with an earlier one and was"
+            if one
+            else "conflict with earlier ones and were"
+        )
+        shown = contradictions[:_MAX_SHOWN]
+        more = f"; and {count - len(shown)} more" if count > len(shown) else ""
+        parts.append(f"{count} {verb} rejected: {'; '.join(shown)}{more}")
+        if what == "labels":
+            parts.append("to replace earlier labels, add --correct")
+    return "; ".join(parts)
+
+
+def _format_contradictions(
+    contradictions: Iterable[Contradiction], records: Iterable[LocatedRecord[Record]]
+) -> Iterator[str]:
+    """Yield texts like `r0 was 0, now 1 (line 2)`. The line is omitted if it is ambiguous."""
+    lines: dict[tuple[str, int, str], str] = {}
+    for location, record in records:
+        key = (record.request_id, record.row, getattr(record, "label", ""))
+        place = location.rpartition(":")[2]
+        named = f" (line {place})" if place.isdecimal() else f" ({place})"
+        lines[key] = "" if key in lines else named
+    for one in contradictions:
+        found = (lines.get((one.request_id, one.row, said)) for said in (one.refused, ""))
+        line = next(filter(None, found), "")
+        yield f"{format_request_row(one)} was {one.kept}, now {one.refused}{line}"
+
+
+def _format_refusals(what: str, refused: Sequence[tuple[str, Refusal]]) -> str:
+    lines = [f"{location}: {one.reason}" for location, one in refused[:_MAX_SHOWN]]
+    if more := len(refused) - _MAX_SHOWN:
+        lines += [f"and {more} more"] if more > 0 else []
+    return "\n".join((*lines, f"these {what} were rejected; all others in the file were accepted"))

@@ -1,0 +1,364 @@
+"""Reads labels, events and reviews as rows of text, with the table reader that training uses.
+
+A misread row would become wrong evidence for a gate. Anything that training would guess, such as a
+code page or a column of row names, is therefore an error here.
+"""
+
+import io
+import os
+import re
+import stat
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import pyarrow as pa
+from sluice_components.errors import SourceError, StoreUnavailableError
+from sluice_components.ingest.open_source import watch_files
+from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.table.arrow_types import has_text, to_text
+from sluice_components.table.cells import NumberEvidence, to_plain_numbers
+from sluice_components.table.delimited import iter_rows
+from sluice_components.table.file import HEAD_BYTES, TableFile, find_type, open_content
+from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.layout import find_layout, find_unicode_encoding, fold_name
+from sluice_components.table.partition import find_partition
+from sluice_components.table.quoted_lines import require_separate_fields
+from sluice_components.table.read import open_table, read_places
+from sluice_components.table.workbook import find_further_sheets
+from sluice_ledger.errors import LedgerError
+
+from sluice.services.messages.notices import warn
+from sluice.services.project import parse_source
+
+MAX_BYTES: Final = 256 << 20
+"""About five million labels."""
+_FORMAT: Final = TableFormat(missing=())
+"""`NA` can be a class or an ID."""
+_MAX_SHOWN: Final = 5
+_FRESH_SECONDS: Final = 2.0
+"""A file modified more recently than this may still be being written."""
+_JOINTS: Final = re.compile("^[\ufeff\x1a]+", re.MULTILINE)
+"""Matches the byte order marks and end-of-file marks left inside concatenated files."""
+_GROUPED: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}(?:[.,][0-9]{3})+(?:[.,][0-9]*)?")
+_OPEN_POINT: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}\.[0-9]{3}")
+"""Matches a number whose point could be a decimal point or a thousands separator."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Columns:
+    """The columns to read. Case, spaces, hyphens and underscores in a header are ignored."""
+
+    required: tuple[str, ...]
+    """The columns that the header must have, with the ID first."""
+    optional: tuple[str, ...] = ("row",)
+    """The columns that may be empty. They may also be absent, unless they are required."""
+    number: str = "label"
+    """The column whose numbers may have thousands separators."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The required and the optional columns."""
+        return tuple(dict.fromkeys((*self.required, *self.optional)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TableRow:
+    """One data row of a table."""
+
+    location: str
+    """The file name and the line, or the row number in a file without lines."""
+    cells: Mapping[str, str]
+    """The stripped value of each column. It is empty if the column is absent."""
+
+    def require_values(self, columns: Iterable[str]) -> None:
+        """Check that these columns have values.
+
+        Raises:
+            LedgerError: A value is empty.
+        """
+        for name in (name for name in columns if not self.cells[name]):
+            raise LedgerError(
+                f"{self.location}: {name} is empty; fill it in, or remove the line",
+                code="EmptyValue",
+            )
+
+
+def read_rows(path: str | Path, columns: Columns, encoding: str | None = None) -> list[TableRow]:
+    """Read all non-blank rows of a table.
+
+    Args:
+        path: A file, a pipe, a folder, a glob pattern or a URL.
+        columns: The columns to read.
+        encoding: The encoding of a text file. Defaults to UTF-8, unless it is UTF-16 or UTF-32.
+
+    Raises:
+        LedgerError: This is not a table with these columns, or a row is invalid.
+    """
+    _check_encoding(encoding)
+    try:
+        with _open_files(str(path)) as files:
+            return [row for file in files for row in _read_file(file, columns, encoding)]
+    except StoreUnavailableError:
+        raise
+    except SourceError as error:
+        raise _translate(error, path) from None
+
+
+def _translate(error: SourceError, path: str | Path) -> LedgerError:
+    """Return a reader's error with the code that the label commands use for its cause."""
+    match error.code:
+        case "SizeLimitExceeded":
+            return _refuse_size(path)
+        case "InvalidDelimitedText":
+            return LedgerError(str(error), code="InvalidCsv")
+        case "NotATable":
+            return LedgerError(str(error), code="UnsupportedFileFormat")
+        case _:
+            return LedgerError(str(error), code=error.code)
+
+
+def _check_encoding(encoding: str | None) -> None:
+    try:
+        "".encode(encoding or "utf-8")
+    except LookupError:
+        raise LedgerError(
+            f"--encoding {encoding}: unknown encoding; use a name such as cp1252",
+            code="UnknownEncoding",
+        ) from None
+
+
+def _refuse_size(path: str | Path) -> LedgerError:
+    return LedgerError(
+        f"{path}: the file is larger than {MAX_BYTES >> 20} MiB; split it into several files",
+        code="FileTooLarge",
+    )
+
+
+@contextmanager
+def _open_files(path: str) -> Iterator[list[TableFile]]:
+    is_pattern = re.search(r"[*?\[]", path) and not Path(path).exists()
+    if "://" in path or is_pattern or Path(path).is_dir():
+        source = parse_source({"path": path}, Path())
+        with keep_snapshots(), watch_files(Path(), source) as files:
+            yield [replace(file, limit=MAX_BYTES) for file in files]
+        return
+    with Path(path).open("rb") as opened:  # a pipe can be read only once
+        content = opened.read(MAX_BYTES + 1)
+        state = os.fstat(opened.fileno())
+    if len(content) > MAX_BYTES:
+        raise _refuse_size(path)
+    if state.st_size > len(content):
+        last = content.count(b"\n") + 1
+        raise LedgerError(
+            f"{path}:{last}: the file is still being written; submit it once it is complete"
+            " (nothing was submitted)",
+            code="FileStillWritten",
+        )
+    modified = state.st_mtime_ns if stat.S_ISREG(state.st_mode) else 0
+    yield [replace(_hold_content(path, content), modified=modified, limit=MAX_BYTES)]
+
+
+def _hold_content(name: str, content: bytes) -> TableFile:
+    return TableFile(name=name, open=lambda: io.BytesIO(content), size=len(content))
+
+
+def _read_file(file: TableFile, columns: Columns, encoding: str | None) -> list[TableRow]:
+    kind = find_type(file)
+    if kind is FileType.CSV:
+        rows = list(_read_text(file, columns, encoding))
+    else:
+        rows = list(_read_records(file, kind, columns, encoding))
+    return _read_thousands(rows, columns.number, is_text=kind is FileType.CSV)
+
+
+def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Iterator[TableRow]:
+    text, is_damaged = _decode(file, encoding)
+    content = text.encode() or b"\n"
+    # A NUL matters only in a cell that is used, and is then reported with its line.
+    sample = _hold_content(file.name, content[:HEAD_BYTES].replace(b"\0", b" "))
+    layout = find_layout(sample, TableFormat(encoding="utf-8"), columns.required)
+    require_separate_fields(sample, layout, columns.required)
+    skip = max(layout.skip, int(text.lstrip('"')[:4].lower() == "sep="))
+    rows = iter_rows(_hold_content(file.name, content), replace(layout, first_line=skip))
+    header = next((cells for _, cells in rows if any(map(str.strip, cells))), [])
+    parser = _RowParser(file, columns, header, layout.separator, is_damaged=is_damaged)
+    repeated = []
+    for number, cells in rows:
+        if cells == header:
+            repeated.append(number)
+        elif any(map(str.strip, cells)):
+            yield parser.parse(number, cells)
+    if repeated:
+        lines = ", ".join(map(str, repeated[:_MAX_SHOWN]))
+        more = f" and {len(repeated) - _MAX_SHOWN} more" if len(repeated) > _MAX_SHOWN else ""
+        warn(f"{file.name}:{lines}{more}: skipped a repeat of the header line")
+    # Many complete files also lack a last newline.
+    if not text.endswith(("\n", "\r")) and time.time() - file.modified / 1e9 < _FRESH_SECONDS:
+        last = text.count("\n") + 1
+        warn(
+            f"{file.name}:{last}: the file may be incomplete, because it was just modified and does"
+            " not end with a newline; if so, submit it again"
+        )
+
+
+def _decode(file: TableFile, encoding: str | None) -> tuple[str, bool]:
+    """Return the text, and whether it has invalid UTF-8, which is allowed in unused columns."""
+    with open_content(file) as stream:
+        content = stream.read()
+    name = find_unicode_encoding(content) or encoding or "utf-8"
+    try:
+        return _JOINTS.sub("", content.decode(name)), False
+    except UnicodeError as error:
+        if name.startswith("utf-8"):
+            return _JOINTS.sub("", content.decode(name, "replace")), True
+        raise LedgerError(
+            f"{file.name}: cannot be read as {name} ({error}); save it as UTF-8",
+            code="InvalidEncoding",
+        ) from None
+
+
+def _read_records(
+    file: TableFile, kind: FileType, columns: Columns, encoding: str | None
+) -> Iterator[TableRow]:
+    opened = open_table(file, _FORMAT.model_copy(update={"encoding": encoding}), columns.required)
+    wanted = set(map(fold_name, columns.names))
+    places = [place for place, name in enumerate(opened.names) if fold_name(name) in wanted]
+    names = [opened.names[place] for place in places]
+    _require_columns(file, columns, opened.names, ",")
+    if kind is FileType.EXCEL and (further := find_further_sheets(file, names)):
+        warn(
+            f"{file.name}: only the first sheet was read; to submit {', '.join(further)} too, save"
+            " each sheet as a file"
+        )
+    table, lines = read_places(opened, _FORMAT, places)
+    for name, column in zip(names, table.columns, strict=True):
+        if not has_text(column.type):
+            raise LedgerError(
+                f"{file.name}: the column {name} contains lists, records or bytes; use one number"
+                " or string in each cell",
+                code="UnsupportedColumnType",
+            )
+    parser = _RowParser(file, columns, names, ",")
+    texts = (to_text(column).fill_null("").to_pylist() for column in table.columns)
+    for number, *cells in zip(lines.tolist(), *texts, strict=True):
+        yield parser.parse(number, cells)
+
+
+def _require_columns(
+    file: TableFile, columns: Columns, header: Sequence[str], separator: str
+) -> None:
+    there = set(map(fold_name, (*header, *find_partition(file))))
+    missing = sorted(name for name in columns.required if fold_name(name) not in there)
+    if not missing:
+        return
+    found, names = [cell for cell in header if cell.strip()], separator.join(columns.required)
+    has_names = len(missing) < len(columns.required) or not re.search(r"\d", "".join(found))
+    advice = (
+        f"rename the columns so that they include: {names}"
+        if has_names
+        else f"add a header line with these column names: {names}"
+    )
+    raise LedgerError(
+        f"{file.name}: the header has no column {', '.join(missing)} (found"
+        f" {', '.join(found)[:80]!r}); {advice}",
+        code="MissingColumn",
+    )
+
+
+class _RowParser:
+    """Selects and checks the cells of one file's rows."""
+
+    def __init__(
+        self,
+        file: TableFile,
+        columns: Columns,
+        header: Sequence[str],
+        separator: str,
+        *,
+        is_damaged: bool = False,
+    ) -> None:
+        _require_columns(file, columns, header, separator)
+        self._name, self._width, self._is_damaged = file.name, len(header), is_damaged
+        self._id = columns.required[0]
+        self._filled = [name for name in columns.required if name not in columns.optional]
+        self._header_words = {"id", *map(fold_name, columns.required)}
+        self._places = {
+            name: [at for at, cell in enumerate(header) if fold_name(cell) == fold_name(name)]
+            for name in columns.names
+        }
+        partition = {fold_name(name): text for name, text in find_partition(file).items()}
+        self._defaults = {name: partition.get(fold_name(name)) or "" for name in columns.names}
+
+    def parse(self, number: int, cells: list[str]) -> TableRow:
+        """Return a row. Spreadsheets may omit empty cells at its end, or add some."""
+        location = f"{self._name}:{number}"
+        if any(map(str.strip, cells[self._width :])):
+            raise LedgerError(
+                f"{location}: the row has more values than the header has columns; quote any value"
+                " that contains a comma",
+                code="TooManyValues",
+            )
+        values = {name: self._select(location, name, cells) for name in self._places}
+        row = TableRow(location=location, cells=values)
+        row.require_values(self._filled)
+        if fold_name(text := values[self._id]) in self._header_words:  # its columns may differ
+            raise LedgerError(
+                f"{location}: {self._id} is {text!r}, which is a column name, not an ID; remove the"
+                " line, or submit concatenated files separately (nothing was submitted)",
+                code="RepeatedHeader",
+            )
+        return row
+
+    def _select(self, location: str, name: str, cells: list[str]) -> str:
+        found = {cells[place].strip() for place in self._places[name] if place < len(cells)}
+        if len(found) > 1:  # a join can repeat a column
+            raise LedgerError(
+                f"{location}: the column {name} appears twice with different values; rename or"
+                " remove one",
+                code="DuplicateColumn",
+            )
+        text = found.pop() if found else self._defaults[name]
+        if self._is_damaged and "\N{REPLACEMENT CHARACTER}" in text:
+            raise LedgerError(
+                f"{location}: {name} cannot be read as UTF-8; save the file as UTF-8, or specify"
+                " its encoding, for example --encoding cp1252",
+                code="InvalidEncoding",
+            )
+        return text
+
+
+def _read_thousands(rows: list[TableRow], column: str, *, is_text: bool) -> list[TableRow]:
+    """Remove thousands separators: 1.234 is 1234 next to 1000,50, but not next to 0.5.
+
+    In a workbook or in JSON, 1.234 may have been stored as a number, so other cells prove nothing.
+    """
+    texts = [row.cells[column] for row in rows]
+    grouped = [index for index, text in enumerate(texts) if _GROUPED.fullmatch(text)]
+    if not grouped:
+        return rows
+    cells = pa.chunked_array([texts], pa.string())
+    signs = NumberEvidence.count(cells)
+    style = None if signs.comma and signs.point else signs.style
+    if (signs.comma and not (style and is_text)) or (signs.open_comma and not style):
+        _refuse_open_point((rows[index] for index in grouped), column)
+    if style:
+        plain = to_plain_numbers(cells, style)
+        for index in grouped:
+            changed = {**rows[index].cells, column: plain[index].as_py()}
+            rows[index] = replace(rows[index], cells=changed)
+    return rows
+
+
+def _refuse_open_point(rows: Iterable[TableRow], column: str) -> None:
+    for row in rows:
+        if _OPEN_POINT.fullmatch(text := row.cells[column]):
+            raise LedgerError(
+                f"{row.location}: {column} {text!r} is ambiguous, because it could mean"
+                f" {text.replace('.', '')} or {text}; use one decimal separator throughout the file"
+                " and no thousands separators (nothing was submitted)",
+                code="AmbiguousNumber",
+            )

@@ -1,0 +1,1 @@
+"""Controls local mode from another process."""

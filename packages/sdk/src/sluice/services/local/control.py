@@ -1,0 +1,430 @@
+"""Starts and stops a local installation, and applies and deletes its objects."""
+
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from pathlib import Path
+from threading import Lock, Thread
+from typing import Any
+
+from sluice_base.errors import CODE_MARK
+from sluice_core.api.access import Access
+from sluice_core.api.governance import GovernancePolicy
+from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.errors import SpecError
+from sluice_core.local.exit_watch import watch_exit
+from sluice_core.local.process import Process
+from sluice_kube.errors import ExternalError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of
+from sluice_operator.controller.restore import StatusFormatError, parse_status
+from sluice_operator.controller.status import format_earlier_rejection
+from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
+from sluice_operator.laptop.home import NAMESPACE, Home, read_json
+from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
+from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
+
+from sluice.services.installation.environment import read_user_variables
+from sluice.services.installation.governance_objects import (
+    check_records,
+    create_record,
+    delete_governance_object,
+    warn_about_policies,
+)
+from sluice.services.installation.home import open_home
+from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.notices import inform, warn, warn_about_cluster
+
+DEFAULT_PORT = 9000
+START_SECONDS = 120.0
+STOP_SECONDS = 30.0
+FULL_BYTES = 1_000_000
+"""A disk with less free space counts as full. An installation can neither start nor log there."""
+_STARTING = Lock()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Endpoint:
+    """A running local installation."""
+
+    url: str
+    pid: int
+    workspace: Path | None
+    """The workspace whose models it serves. Earlier versions did not record it."""
+
+
+def find_endpoint(home: Home) -> Endpoint | None:
+    """Return the endpoint of an installation, or None unless it is running and has started."""
+    pid, found = lock_owner_pid(home), read_json(home.endpoint) or {}
+    if pid is None or found.get("pid") != pid:
+        return None
+    return _parse_endpoint(found)
+
+
+def _parse_endpoint(found: Mapping[str, Any]) -> Endpoint:
+    return Endpoint(
+        url=format_url(found.get("host", LOOPBACK), found["port"]),
+        pid=found["pid"],
+        workspace=Path(found["workspace"]) if "workspace" in found else None,
+    )
+
+
+def start(
+    folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
+) -> Endpoint:
+    """Start an installation in the background. It outlives this process.
+
+    Raises:
+        AlreadyRunningError: An installation is already running.
+        ExternalError: It failed to start. The message includes the end of its log.
+    """
+    home = Home(root=folder)
+    log = _prepare_log(home)
+    metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
+    with log.open("ab") as sink:
+        begin = sink.tell()
+        child = subprocess.Popen(
+            [*_server_command(home, port, workspace), *metrics, "--host", host],
+            env=read_user_variables(),
+            stdin=subprocess.DEVNULL,
+            stdout=sink,
+            stderr=sink,
+            start_new_session=True,
+        )
+    try:
+        endpoint = wait_until_listening(
+            home, child.pid, lambda: child.poll() is not None, ServerLog(log, begin)
+        )
+    except BaseException:
+        child.terminate()
+        child.wait(STOP_SECONDS)
+        raise
+    Thread(target=child.wait, name="sluice-reaper", daemon=True).start()  # leaves no zombie
+    if _is_exposed(home):
+        warn(
+            f"Sluice serves plain HTTP on {host}, so tokens can be intercepted; put a TLS proxy in"
+            " front of it"
+        )
+    for body in home.objects.list(MODEL_DEPLOYMENT):
+        for one in (body.get("status") or {}).get("conditions", ()):
+            if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
+                warn(f"{name_of(body)}: {one['message']}")
+    return endpoint
+
+
+def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> Endpoint:
+    """Return the endpoint of the installation, after starting it if necessary.
+
+    Without a port, it starts on the default one, or on a free one if that is in use.
+
+    Raises:
+        SpecError: It is running with another workspace or port.
+        ExternalError: It failed to start.
+    """
+    home = Home(root=folder)
+    with _STARTING:
+        endpoint = _wait_for_endpoint(home) or _start_or_join(home, workspace, port)
+    check_workspace(folder, workspace)
+    if port and not endpoint.url.endswith(f":{port}"):
+        raise SpecError(
+            f"Sluice is already running at {endpoint.url}; to use port {port}, stop it first",
+            code="AlreadyRunning",
+        )
+    return endpoint
+
+
+def choose_port() -> int:
+    """Return the default port, or a free one if that is in use."""
+    return DEFAULT_PORT if is_free(DEFAULT_PORT) else PortPool().acquire()
+
+
+def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:
+    try:
+        endpoint = start(home.root, port or choose_port(), workspace)
+    except ExternalError as error:
+        if other := _wait_for_endpoint(home):  # another process started it at the same time
+            return other
+        if port or error.cause_code != "PortTaken":
+            raise
+        endpoint = start(home.root, PortPool().acquire(), workspace)
+    inform(f"Sluice is running at {endpoint.url} (pid {endpoint.pid})")
+    return endpoint
+
+
+def _wait_for_endpoint(home: Home) -> Endpoint | None:
+    """Return the endpoint of an installation that is running or starting, or else None."""
+    deadline = time.monotonic() + START_SECONDS
+    while (endpoint := find_endpoint(home)) is None and (pid := lock_owner_pid(home)):
+        if time.monotonic() > deadline:
+            raise already_running_error(home, pid)
+        time.sleep(0.05)
+    return endpoint
+
+
+def find_workspace(target: Target) -> Path:
+    """Return the workspace of the running installation, or else the specified or default one."""
+    endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
+    return (endpoint and endpoint.workspace) or target.workspace or DEFAULT_WORKSPACE
+
+
+def check_workspace(folder: Path, workspace: Path) -> None:
+    """Check that a running installation serves the models of this workspace.
+
+    Raises:
+        SpecError: It serves another workspace, where the same URIs refer to other models.
+    """
+    endpoint = find_endpoint(Home(root=folder))
+    if endpoint and endpoint.workspace not in {None, workspace.resolve()}:
+        raise SpecError(
+            f"the Sluice that is running in {folder} serves the models in {endpoint.workspace}, not"
+            f" those in {workspace}; stop it first, or use its workspace or another `home`",
+            code="WorkspaceMismatch",
+        )
+
+
+def _is_exposed(home: Home) -> bool:
+    """Return whether the installation is running and listens on a non-loopback address."""
+    if lock_owner_pid(home) is None:
+        return False
+    return not ip_address((read_json(home.endpoint) or {}).get("host", LOOPBACK)).is_loopback
+
+
+def stop(folder: Path) -> bool:
+    """Stop the installation, and return whether it was running."""
+    home = Home(root=folder)
+    pid = lock_owner_pid(home)
+    if pid is None:
+        return False
+    _stop_process(pid, home)
+    return True
+
+
+def is_running(folder: Path) -> bool:
+    """Return whether an installation is running or starting in a state directory."""
+    return lock_owner_pid(Home(root=folder)) is not None
+
+
+def _stop_process(pid: int, home: Home) -> None:
+    """Terminate a process and wait for it to exit, because it releases its lock before that."""
+    with closing(watch_exit(pid)) as process:
+        process.terminate()
+        if not process.wait(STOP_SECONDS):
+            raise ExternalError(
+                f"Sluice (pid {pid}) did not stop within {STOP_SECONDS:.0f} seconds; see the logs"
+                f" in {home.root / 'logs'}",
+                code="StopTimeout",
+            )
+
+
+def apply_file(file: Path, folder: Path) -> list[str]:
+    """Apply the objects in a file, and return their names as `KIND/NAME`."""
+    wanted = load_documents(file)
+    is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
+    return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
+
+
+def apply_documents(wanted: Documents, folder: Path, base: Path) -> list[str]:
+    """Apply objects, and return their names. Their relative paths start at `base`."""
+    home = open_home(folder)
+    resolved = tuple(_resolve_project(one, base) for one in wanted.deployments)
+    names = list(apply_all(home, replace(wanted, deployments=resolved)))
+    for one in wanted.deployments:
+        if rejection := _find_earlier_rejection(home, one):
+            warn(f"no rollout starts: {rejection}")
+        if one.spec.autoscaling is not None:
+            warn(
+                f"{one.metadata.name}: spec.autoscaling is ignored in local mode, where each"
+                " revision has one replica; it takes effect in a cluster"
+            )
+    return names
+
+
+def _find_earlier_rejection(home: Home, wanted: ModelDeployment) -> str:
+    try:
+        status = parse_status(home.rollouts.find(wanted.metadata.name))
+    except StatusFormatError:  # the controller reports a damaged status
+        return ""
+    return format_earlier_rejection(wanted.spec, status)
+
+
+def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
+    """Make `retraining.project` absolute, because the monitor runs in another directory.
+
+    Raises:
+        SpecError: There is no such project file.
+    """
+    if wanted.spec.retraining is None:
+        return wanted
+    retraining = wanted.spec.retraining.resolve_project(base)
+    if retraining.project and not Path(retraining.project).is_file():
+        raise SpecError(
+            f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is not a file;"
+            " specify the project file, relative to the file that you apply",
+            code="ProjectFileNotFound",
+        )
+    spec = wanted.spec.model_copy(update={"retraining": retraining})
+    return wanted.model_copy(update={"spec": spec})
+
+
+def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
+    """Store the objects in a file, deployments last, and yield their names.
+
+    Raises:
+        SpecError: A template is missing or invalid for a deployment that uses it, or a
+            deployment's access policy cannot be enforced. Nothing is stored in that case.
+    """
+    warn_about_cluster(find_invalid_names(wanted.deployments, set(home.deployments())))
+    for one in (*wanted.deployments, *_affected_deployments(home, wanted)):
+        try:
+            home.in_force(one.spec, wanted.gates)
+            if one in wanted.deployments:
+                _check_access(home, one.spec.access)
+        except SpecError as error:
+            raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
+    check_records(home.objects, NAMESPACE, wanted.governance)
+    yield from _apply_governance(home, wanted)
+    for template in wanted.templates:
+        home.save_template(template)
+        yield f"{template.kind.lower()}/{template.metadata.name}"
+    for deployment in wanted.deployments:
+        home.apply(deployment)
+        yield f"{DEPLOYMENT}/{deployment.metadata.name}"
+
+
+def _apply_governance(home: Home, wanted: Documents) -> Iterator[str]:
+    for one in wanted.governance:
+        if isinstance(one, GovernancePolicy):
+            home.save_policy(one)
+        else:
+            home.create()
+            create_record(home.objects, NAMESPACE, one)
+        yield f"{one.kind.lower()}/{one.metadata.name}"
+    if policies := [p.metadata.name for p in wanted.governance if isinstance(p, GovernancePolicy)]:
+        warn_about_policies(home.objects, NAMESPACE, policies)
+
+
+def _check_access(home: Home, access: Access | None) -> None:
+    if access is None and _is_exposed(home):
+        raise SpecError(*UNDECLARED.problems, code="AccessUndeclared")
+    if access and access.oidc:
+        normalize_oidc(access.oidc)
+
+
+def _affected_deployments(home: Home, wanted: Documents) -> Iterator[ModelDeployment]:
+    """Yield the other local deployments that use a template in the file."""
+    given = {deployment.metadata.name for deployment in wanted.deployments}
+    for name in home.deployments() if wanted.templates else ():
+        other = home.wanted(name)
+        borrows = any((ref.kind, ref.name) in wanted.gates for ref in other.spec.gate_templates)
+        if name not in given and borrows:
+            yield other
+
+
+def delete_object(name: str, folder: Path) -> str:
+    """Delete an object, and describe the result.
+
+    Raises:
+        SpecError: No object has that kind and name.
+    """
+    home = open_home(folder)
+    kind, plain = parse_object_name(name)
+    if isinstance(kind, Kind):
+        return delete_governance_object(home.objects, NAMESPACE, kind, plain)
+    if kind is None:
+        home.delete(plain)
+        if lock_owner_pid(home) is None:  # no servers are running that must be stopped first
+            home.remove_deployment(plain)
+            return f"{DEPLOYMENT}/{plain} deleted"
+        return f"{DEPLOYMENT}/{plain} is being deleted"
+    home.delete_template(kind, plain)
+    return f"{kind.lower()}/{plain} deleted"
+
+
+@contextmanager
+def child_server(home: Home, port: int, workspace: Path) -> Iterator[None]:
+    """Run an installation as a child that does not outlive this process.
+
+    Raises:
+        AlreadyRunningError: An installation is already running.
+        ExternalError: It failed to start. The message includes the end of its log.
+    """
+    log = _prepare_log(home)
+    begin = log.stat().st_size if log.exists() else 0
+    child = Process(_server_command(home, port, workspace), log)
+    try:
+        wait_until_listening(home, child.pid, child.ended, ServerLog(log, begin))
+        yield
+    finally:
+        child.close(STOP_SECONDS)
+
+
+def _prepare_log(home: Home) -> Path:
+    if (pid := lock_owner_pid(home)) is not None:
+        raise already_running_error(home, pid)
+    home.create()
+    return home.root / "logs" / "controller.log"
+
+
+def _server_command(home: Home, port: int, workspace: Path) -> list[str]:
+    options = ["--home", str(home.root), "--port", str(port), "--workspace", str(workspace)]
+    # With -P, a file in the working directory, such as `sluice.py`, cannot shadow a module.
+    return [sys.executable, "-P", "-m", "sluice.services.server.process", *options]
+
+
+@dataclass(frozen=True, slots=True)
+class ServerLog:
+    """The part of a shared log file that one process wrote."""
+
+    path: Path
+    start: int
+
+    def find_code(self) -> str:
+        """Return the code of the error with which the process exited, if any."""
+        codes = [line for line in self._read() if line.startswith(CODE_MARK)]
+        return codes[-1].removeprefix(CODE_MARK) if codes else ""
+
+    def _read(self) -> list[str]:
+        return self.path.read_bytes()[self.start :].decode(errors="replace").splitlines()
+
+    def last_lines(self) -> str:
+        """Return the last error message, or the last lines if there is none."""
+        lines = self._read()
+        refused = [line for line in lines if line.startswith("sluice:")]
+        words = refused[-1:] or lines[-10:] or ["(nothing was logged)"]
+        if shutil.disk_usage(self.path.parent).free < FULL_BYTES:
+            words = [f"{self.path.parent}: the disk is full; free some space and try again", *words]
+        return "\n".join(words) + f"\n(full log: {self.path})"
+
+
+def wait_until_listening(
+    home: Home, pid: int, ended: Callable[[], bool], log: ServerLog
+) -> Endpoint:
+    """Wait until the installation with this PID has published its endpoint.
+
+    Raises:
+        ExternalError: It exited or timed out. The message includes the end of its log.
+    """
+    deadline = time.monotonic() + START_SECONDS
+    while (found := read_json(home.endpoint) or {}).get("pid") != pid:
+        if ended():
+            raise ExternalError(
+                f"Sluice failed to start:\n{log.last_lines()}",
+                code="StartFailed",
+                cause_code=log.find_code(),
+            )
+        if time.monotonic() > deadline:
+            raise ExternalError(
+                f"Sluice did not start within {START_SECONDS:.0f} seconds and was stopped; on a"
+                " busy machine, run `sluice up --foreground`, which has no"
+                f" timeout:\n{log.last_lines()}",
+                code="StartTimeout",
+            )
+        time.sleep(0.05)
+    return _parse_endpoint(found)

@@ -1,0 +1,1 @@
+"""Formats errors, warnings, durations and reports for the front ends."""

@@ -1,0 +1,1 @@
+"""Generates and explains the rollout policy of a ModelDeployment."""

@@ -1,0 +1,253 @@
+"""`sluice rollout init`: generate a starter ModelDeployment for a trained model."""
+
+import shlex
+import textwrap
+from pathlib import Path
+from typing import Any, Final
+
+from sluice_components.errors import ProjectError
+from sluice_components.project.yaml_document import parse_value
+from sluice_components.registry import newest_version
+from sluice_core.api.gate import Labels
+from sluice_core.api.load import load
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import Model
+from sluice_core.errors import ModelNotFoundError, SpecError
+from sluice_package.package import ModelPackage
+from sluice_package.segments import read_segments
+
+from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.notices import inform, warn
+from sluice.services.policy.default_policy import (
+    QualityGate,
+    add_labels,
+    add_segments,
+    build_prediction_gate,
+    build_quality_gate,
+)
+from sluice.services.policy.label_options import resolve_default, warn_about_retention
+from sluice.services.project import require_name
+
+_TEXT: Final = """\
+# How {name} is served, and how new versions are rolled out.
+# {usage}
+apiVersion: sluice.dev/v1alpha1
+kind: ModelDeployment
+metadata: {{{metadata}}}
+spec:
+  # To roll out a new version, change this URI and apply the file again.
+  # With models:/{name}@challenger, a rollout starts whenever that alias moves.
+  model: {{uri: {uri}}}
+  # The first version serves all requests at once. A later one first gets copies of the requests,
+  # then 10% and 50% of the traffic. `sluice rollout plan -f {file}{where}` explains the steps.
+{labels}
+  strategy:
+    type: Canary
+    steps:
+    - mirror: {{percent: 100}}
+    - analysis: {{gates: [{awaited}, slo, rejections], maxDuration: {max_duration}}}
+    - setWeight: 10
+    - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
+    - setWeight: 50
+    - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
+  gates:
+{gates}
+  # Fewer than 2% of the requests may fail.
+  - {{name: slo, role: Objective, metric: ErrorRate, comparison: Absolute, margin: "0.02"}}
+  # The candidate must accept the requests that stable accepts, apart from rare values.
+  - {{name: rejections, metric: RejectionRate, margin: "0.04", tolerance: "0.02"}}
+  # Roll back a candidate that fails, or takes over 100 ms, clearly more often than stable.
+  - {{name: errors, metric: ErrorRate, margin: "1.5", tolerance: "1.2"}}
+  - {{name: latency, metric: LatencyExceedance, threshold: 100ms, margin: "2", tolerance: "1.5"}}
+  # compatibility: {{accept: [input/NAME]}}  # allow a new input that clients already send
+  {access}access: {{tokens: {{}}}}  # require a token: sluice token create {name} CLIENT{where}
+  # outputs: {{}}           # flag predictions outside the range seen in training
+  # fallback: {{}}          # if a version fails, the previous one serves the request
+"""
+
+_ANYWHERE: Final = "Local mode: sluice apply -f {file}    In a cluster: kubectl apply -f {file}"
+_IN_CLUSTER: Final = "Apply it with `sluice apply -f {file}{where}`, or with kubectl."
+_WITH_LABELS: Final = (
+    "The shadow step needs labels: submit them with `sluice ledger label{where}`. If you get no"
+    " labels, write this file with `sluice rollout init {name} --no-labels{where}` instead."
+)
+_WITHOUT_LABELS: Final = "This policy compares predictions only. It does not judge their quality."
+
+
+def write_deployment(
+    target: Target,
+    name: str,
+    file: Path | None,
+    workspace: Path,
+    *,
+    has_labels: bool = True,
+    labels: Labels | None = None,
+) -> str:
+    """Write a ModelDeployment for the newest version of a model, and describe the next steps.
+
+    Args:
+        target: The installation that will serve the model.
+        name: The registered name of the model, which is the name of the project.
+        file: The output file. Defaults to the name with `.yaml`.
+        workspace: The workspace in which the model was trained, unless the target is a cluster.
+        has_labels: Whether the policy can wait for labels.
+        labels: How labels arrive.
+
+    Raises:
+        ModelNotFoundError: The model is not registered.
+        ProjectError: The name is invalid, or the file exists.
+        PackageError: The package of the version is missing or damaged.
+    """
+    require_name(name)
+    # Local mode serves only from the workspace, so MLFLOW_TRACKING_URI does not apply to it.
+    with open_registry(target, workspace, "" if target.is_cluster else None) as registry:
+        uri = _find_newest(registry, name)
+        with registry.open_package(uri) as package:
+            gate = build_default_gate(package, has_labels=has_labels, labels=labels)
+        namespace, needs_token = inspect_cluster(registry)
+    file = file or Path(f"{name}.yaml")
+    text = format_deployment(
+        name,
+        uri,
+        gate,
+        file=file,
+        namespace=namespace,
+        needs_token=needs_token,
+        has_labels=has_labels,
+    )
+    try:
+        with file.open("x", encoding="utf-8") as created:
+            created.write(text)
+    except FileExistsError:
+        model, advice = _read_model(file), f"set its model URI to {uri}"
+        if model and model.uri.startswith(f"models:/{name}@"):
+            advice = f"it follows {model.uri}, so apply it"
+        raise ProjectError(
+            f"{file} already exists; {advice}, or choose another file with --file",
+            code="FileExists",
+        ) from None
+    report_draft(target, str(file), gate, labels)
+    steps: list[tuple[str, ...]] = [] if target.is_cluster else [("up",)]
+    steps += [("token", "create", name, "CLIENT")] if needs_token else []
+    hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
+    return f"created {file}; run {', then '.join(hints)}"
+
+
+def report_draft(target: Target, subject: str, gate: QualityGate, labels: Labels | None) -> None:
+    """Report which metric a new policy uses, and what may keep it from reaching a verdict."""
+    if gate.choice:
+        inform(f"{subject}: {gate.choice}")
+    for warning in gate.warnings:
+        warn(f"{subject}: {warning}")
+    warn_about_retention(target, labels)
+
+
+def draft_spec(package: ModelPackage, labels: Labels | None = None) -> dict[str, Any]:
+    """Return the `spec` that `sluice rollout init` writes, with a placeholder as the model URI."""
+    return build_spec(build_default_gate(package, has_labels=True, labels=labels))
+
+
+def build_spec(gate: QualityGate) -> dict[str, Any]:
+    """Return the `spec` of the default policy, with a placeholder as the model URI."""
+    return dict(parse_value(format_deployment("model", "models:/model/1", gate))["spec"])
+
+
+def build_default_gate(
+    package: ModelPackage, *, has_labels: bool, labels: Labels | None = None
+) -> QualityGate:
+    """Return the gate that the shadow step of the default policy waits for."""
+    if not has_labels:
+        return build_prediction_gate(package)
+    gate = add_labels(build_quality_gate(package), resolve_default(labels, package))
+    return add_segments(gate, read_segments(package))
+
+
+def format_deployment(
+    name: str,
+    uri: str,
+    gate: QualityGate,
+    *,
+    file: Path = Path(),
+    namespace: str = "",
+    needs_token: bool = False,
+    has_labels: bool = True,
+) -> str:
+    """Return the commented ModelDeployment with the default policy."""
+    shown, where = shlex.quote(str(file)), f" -n {namespace}" if namespace else ""
+    labels = _WITH_LABELS.format(name=name, where=where) if has_labels else _WITHOUT_LABELS
+    gates = (gate, *gate.companions)
+    # Quote the namespace, because YAML reads a name such as `2026` or `no` as another type.
+    return _TEXT.format(
+        name=name,
+        metadata=f'name: {name}, namespace: "{namespace}"' if namespace else f"name: {name}",
+        usage=(_IN_CLUSTER if namespace else _ANYWHERE).format(file=shown, where=where),
+        uri=uri,
+        file=shown,
+        where=where,
+        access="" if needs_token else "# ",
+        labels=_format_comment(labels),
+        awaited=", ".join(one.name for one in gates),
+        max_duration=format_duration(gate.max_duration),
+        gates="\n".join(map(_format_gate, gates)),
+    )
+
+
+def _format_gate(gate: QualityGate) -> str:
+    comment = _format_comment(f"{gate.choice} {gate.comment}".lstrip())
+    return f"{comment}\n  - {{name: {gate.name}, role: Objective, {gate.fields}}}"
+
+
+def _find_newest(registry: Registry, name: str) -> str:
+    if version := newest_version(registry.connect(), name):
+        return f"models:/{name}/{version.version}"
+    raise ModelNotFoundError(
+        f"{registry.place}: model {name} is not registered there; {registry.format_advice()}",
+        code="ModelNotRegistered",
+    )
+
+
+def inspect_cluster(registry: Registry) -> tuple[str, bool]:
+    """Return the namespace, if any, and whether its gateway may require `spec.access`."""
+    if registry.installation is None:
+        return "", False
+    settings = registry.installation.operator_settings
+    is_required = settings is None or settings.get("SLUICE_REQUIRE_ACCESS") == "true"
+    return registry.installation.namespace, is_required
+
+
+def _format_comment(text: str) -> str:
+    return textwrap.fill(
+        text, 100, initial_indent="  # ", subsequent_indent="  # ", break_on_hyphens=False
+    )
+
+
+def advise_on_file(
+    file: Path, name: str, version: str, alias: str, digest: str, *, target: Target | None = None
+) -> str:
+    """Return instructions for making a deployment file serve a version that just got an alias."""
+    model, uri = _read_model(file), f"models:/{name}/{version}"
+    apply, moved = (
+        format_hint(target or Target(), "apply", "-f", str(file)),
+        f"models:/{name}@{alias}",
+    )
+    if model and model.uri != moved and model.uri.startswith(f"models:/{name}@"):
+        return f"{file} follows {model.uri}; to serve it, move that alias to version {version}"
+    edits = [] if model and model.uri in {uri, moved} else [uri]
+    if model and model.digest not in {"", digest}:
+        edits.append(f"the digest {digest}")
+    if edits:
+        return f"to serve it, specify {' and '.join(edits)} in {file} and run {apply}"
+    if model and model.uri == moved:
+        return (
+            f"{file} follows {moved}, which now points to this version; if you have not applied the"
+            f" file yet, run {apply}"
+        )
+    return f"to serve it, run {apply}"
+
+
+def _read_model(file: Path) -> Model | None:
+    try:
+        return load(file).spec.model
+    except SpecError:  # `sluice apply` reports the error
+        return None

@@ -1,0 +1,392 @@
+"""Explains the steps and gates of a ModelDeployment before it is applied."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import (
+    Gate,
+    GateRole,
+    Metric,
+    ModelDeployment,
+    OnInconclusive,
+    Spec,
+    Step,
+    StrategyType,
+)
+from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.errors import SpecError
+from sluice_operator.judge.pairs.measures import MEASURES
+from sluice_operator.laptop.home import Home
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
+from sluice_operator.rollout.gate_defaults import fill_gate, fill_gate_defaults
+from sluice_operator.rollout.gates import find_objectives
+from sluice_operator.rollout.quality import find_quality_gates
+from sluice_operator.rollout.segment_columns import supports_segments
+from sluice_operator.simulation.labels_needed import SEGMENTS
+from sluice_operator.simulation.requests_needed import needs_burst_proof, simulate_requests
+
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.messages.notices import warn_about_cluster
+from sluice.services.policy.plan_forecast import (
+    LabelForecast,
+    LabelTraffic,
+    find_cluster_retention,
+    format_assumptions,
+    format_estimate,
+)
+from sluice.services.policy.plan_model import PlannedModel, read_model
+from sluice.services.rollouts.hypotheses import (
+    describe_harm,
+    describe_safety,
+    describe_segment_limits,
+    describe_trade_off,
+)
+
+if TYPE_CHECKING:
+    from sluice.services.installation.cluster.objects import ClusterObjects
+
+Plan = dict[str, Any]
+_ASSUMED_TRAFFIC = LabelTraffic()
+
+
+def plan_file(
+    file: Path,
+    target: Target,
+    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
+    workspace: Path = DEFAULT_WORKSPACE,
+) -> list[Plan]:
+    """Return the plan of each ModelDeployment in a file."""
+    return build_plans(load_documents(file), str(file), target, traffic, workspace)
+
+
+def build_plans(
+    found: Documents,
+    source: str,
+    target: Target,
+    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
+    workspace: Path = DEFAULT_WORKSPACE,
+) -> list[Plan]:
+    """Return the plan of each ModelDeployment, using the given templates and the applied ones.
+
+    Raises:
+        SpecError: There is no ModelDeployment, or a template is missing.
+    """
+    place = _open_objects(target)
+    if not found.deployments:
+        raise SpecError(
+            f"{source}: the file has no ModelDeployment to plan; add one, or apply its templates"
+            f" with {format_hint(target, 'apply')}",
+            code="MissingDeployment",
+        )
+    warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
+    plans = []
+    for wanted in found.deployments:
+        spec = place.in_force(wanted.spec, found.gates)
+        model = read_model(spec.model.uri, target, workspace, Path(source).parent)
+        kept = place.read_retention() if isinstance(place, Home) else find_cluster_retention(spec)
+        forecast = partial(
+            LabelForecast, traffic=traffic, retention=kept, is_cluster=target.is_cluster
+        )
+        plans.append(_build_plan(wanted, spec, target, model, forecast))
+    return plans
+
+
+def _open_objects(target: Target) -> "Home | ClusterObjects":
+    if not target.is_cluster:
+        return open_home(target.home)
+    from sluice.services.installation.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+
+    return ClusterObjects(target)
+
+
+def _build_plan(
+    wanted: ModelDeployment,
+    spec: Spec,
+    target: Target,
+    model: PlannedModel,
+    forecast: Callable[..., LabelForecast],
+) -> Plan:
+    own = {gate.name for gate in wanted.spec.gates}
+    add = partial(add_builtin_gates, spec, CLASSIFICATION, set(Metric), objective=model.objective)
+    whole, viewed = add(), add(has_views=True)
+    builtin, filled = whole.gates[len(spec.gates) :], fill_gate_defaults(spec, set(Metric))
+    return {
+        "name": wanted.metadata.name,
+        "strategy": spec.strategy.type.value,
+        "filled": spec.strategy.steps != wanted.spec.strategy.steps,
+        "steps": list(_list_steps(spec)),
+        "gates": [
+            _gate_to_dict(gate, own, spec)
+            | _describe_segments(gate, model)
+            | forecast(gate=filled.gate(gate.name), spec=filled, figures=model.figures).to_dict()
+            for gate in spec.gates
+        ],
+        "objective": model.purpose or None,
+        "packageProblem": model.problem or None,
+        "builtinGateDetails": [
+            {"name": gate.name, "metric": gate.metric.value, **_describe_hypotheses(gate)}
+            for gate in builtin
+        ],
+        "builtinGates": [gate.name for gate in builtin],
+        "builtinGatesWithViews": [gate.name for gate in viewed.gates[len(spec.gates) :]],
+        "quality": _describe_quality(spec, builtin, target),
+        "guardrailAlpha": round(sum_guardrail_alpha(spec.gates), 6),
+        "totalGuardrailAlpha": round(sum_guardrail_alpha(whole.gates), 6),
+        "totalGuardrailAlphaWithViews": round(sum_guardrail_alpha(viewed.gates), 6),
+        "objectiveAlpha": round(sum(spec.gate(name).alpha for name in find_objectives(spec)), 6),
+        "guardrailAlphaBudget": FAMILY_ALPHA,
+        "bake": format_duration(spec.rollback.bake),
+    }
+
+
+def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> Plan:
+    """Return whether a promotion requires proof of prediction quality, and what happens if not."""
+    awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
+    gates = find_quality_gates(spec)
+    required = [one.name for one in gates if one.name in awaited or one.role is GateRole.OBJECTIVE]
+    if required and spec.strategy.type is not StrategyType.IMMEDIATE:
+        message = f"Prediction quality is judged by {', '.join(required)} before the promotion."
+        if any(
+            one.analysis.on_inconclusive is OnInconclusive.PROCEED
+            for one in spec.strategy.plan
+            if one.analysis and set(required) & set(one.analysis.gates)
+        ):
+            message += " With onInconclusive: Proceed, the rollout may continue without a verdict."
+        return {"required": True, "message": message}
+    guardrails = [
+        one.name
+        for one in (*gates, *builtin)
+        if one.metric is not Metric.REJECTION_RATE and one.on_harm is not OnHarm.PAUSE
+    ]
+    message = (
+        "Prediction quality is not judged before the promotion: no gate that a step waits for"
+        " checks accuracy or error, so a worse model can be promoted."
+    )
+    if guardrails:
+        message += (
+            f" If labels arrive in time, {' or '.join(guardrails)} rolls back a model that is"
+            " proven worse."
+        )
+    advice = f"{format_hint(target, 'rollout', 'init')} writes a policy that waits for a verdict."
+    return {"required": False, "message": f"{message} {advice}"}
+
+
+def _list_steps(spec: Spec) -> Iterator[Plan]:
+    """Yield each step with its traffic, followed by the promotion."""
+    weight = mirror = 0
+    for number, step in enumerate(spec.strategy.plan, start=1):
+        weight = step.set_weight or weight
+        mirror = step.mirror.percent if step.mirror else 0 if step.set_weight else mirror
+        yield {
+            "step": number,
+            "title": step.title,
+            "weight": weight,
+            "mirror": mirror,
+            "ends": format_step_end(step),
+        }
+    yield {
+        "step": len(spec.strategy.plan) + 1,
+        "title": "promotion",
+        "weight": 100,
+        "mirror": 0,
+        "ends": _format_promotion(spec),
+    }
+
+
+def format_step_end(step: Step) -> str:
+    """Describe the condition that ends a step."""
+    if step.analysis is not None:
+        return _format_analysis_end(step)
+    if step.pause is not None:
+        rest = step.pause.duration
+        return "when a user resumes it" if rest is None else f"after {format_duration(rest)}"
+    if step.preview is not None:
+        return "when a tester signs off"
+    if step.approval is not None:
+        timeout, then = step.approval.timeout, step.approval.on_timeout
+        limit = "" if timeout is None else f"; after {format_duration(timeout)}: {then}"
+        return f"when a user promotes it{limit}"
+    return "when the router confirms the new traffic split"
+
+
+def _format_analysis_end(step: Step) -> str:
+    analysis = step.analysis
+    assert analysis is not None
+    least = format_duration(analysis.min_duration)
+    most = format_duration(analysis.max_duration)
+    soonest = f", after at least {least}" if analysis.min_duration else ""
+    verb = "is" if len(analysis.gates) == 1 else "are"
+    proven = f"when {', '.join(analysis.gates)} {verb} Safe{soonest}"
+    return f"{proven}; if inconclusive after {most}: {analysis.on_inconclusive}"
+
+
+def _format_promotion(spec: Spec) -> str:
+    if not spec.rollback.bake:
+        return "immediately, because there is no bake period"
+    bake = format_duration(spec.rollback.bake)
+    return f"after a bake period of {bake}, in which the previous revision stays loaded"
+
+
+def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
+    awaited = [
+        number
+        for number, step in enumerate(spec.strategy.plan, start=1)
+        if step.analysis is not None and gate.name in step.analysis.gates
+    ]
+    return {
+        "name": gate.name,
+        "role": gate.role.value,
+        "metric": gate.metric.value,
+        "comparison": gate.comparison.value,
+        "margin": gate.margin,
+        "tolerance": gate.tolerance,
+        "maxBurst": fill_gate(gate).max_burst,
+        "detectLateHarm": bool(fill_gate(gate).detect_late_harm),
+        "minSamples": gate.min_samples,
+        **_describe_hypotheses(gate),
+        "requestsNeeded": _count_requests(gate)
+        if awaited or gate.role is GateRole.OBJECTIVE
+        else None,
+        "alpha": gate.alpha,
+        "alphaSafe": gate.alpha_safe,
+        "awaitedIn": awaited,
+        "from": _gate_origin(gate, own),
+    }
+
+
+def _describe_hypotheses(gate: Gate) -> Plan:
+    only_pauses = gate.metric is Metric.PREDICTED_TOTAL
+    return {
+        "harmIf": describe_harm(gate),
+        "safeIf": describe_safety(gate),
+        "tradeOffIf": None if only_pauses else describe_trade_off(gate) or None,
+        "onHarm": (OnHarm.PAUSE if only_pauses else gate.on_harm or OnHarm.ROLLBACK).value,
+    }
+
+
+def _count_requests(gate: Gate) -> int | None:
+    """Return the requests without a failure that the proof for bursts needs, if there is one."""
+    requests = simulate_requests(gate) if needs_burst_proof(gate) else inf
+    return None if requests == inf else round(float(f"{requests:.2g}"))
+
+
+def _describe_segments(gate: Gate, model: PlannedModel) -> Plan:
+    """Describe a gate's segments. `by` is None if the candidate's package sets the columns."""
+    if not supports_segments(gate):
+        return {}
+    by = None if gate.by is None else list(gate.by)
+    has_segments = model.may_have_segments if by is None else bool(by)
+    return {"by": by, "bySegment": describe_segment_limits(gate) if has_segments else ""}
+
+
+def _gate_origin(gate: Gate, own: set[str]) -> str:
+    if gate.name in own:
+        return "file"
+    return "strategy" if gate in DEFAULTS else "template"
+
+
+def format_strategy(one: Plan) -> str:
+    """Name the strategy of a plan, and where its steps come from."""
+    return f"{one['strategy']}; {_format_steps_origin(one)}"
+
+
+def list_notes(one: Plan) -> list[str]:
+    """Return each gate's hypotheses and forecast, the risk of a false rollback, and warnings."""
+    return [
+        *_format_gate_notes(one),
+        *_format_builtin_notes(one),
+        _format_error_rates(one),
+        *_format_view_notes(one),
+        *list_warnings(one),
+    ]
+
+
+def list_warnings(one: Plan) -> list[str]:
+    """Return the verdicts that are out of reach, each with what to change."""
+    forecasts = (gate["forecast"] for gate in one["gates"] if gate["forecast"])
+    return [warning for forecast in forecasts for warning in forecast["warnings"]]
+
+
+def _format_view_notes(one: Plan) -> Iterator[str]:
+    if added := [name for name in one["builtinGatesWithViews"] if name not in one["builtinGates"]]:
+        yield (
+            f"A model with feature views also gets the built-in guardrail {', '.join(added)}, and"
+            f" the guardrails then total {one['totalGuardrailAlphaWithViews']:.2%}."
+        )
+
+
+def _format_gate_notes(one: Plan) -> Iterator[str]:
+    for gate in one["gates"]:
+        yield f"{gate['name']}: {_format_harm(gate)}; Safe if it {gate['safeIf']}."
+        if gate["tradeOffIf"]:
+            yield f"  It pauses as a trade-off if the candidate {gate['tradeOffIf']}."
+        if gate.get("bySegment"):
+            columns = ", ".join(gate["by"] or ["the package's `slices` and `protected` columns"])
+            yield f"  By {columns}: {gate['bySegment']}."
+        yield from _format_needs(gate)
+    limits = (f"{g['name']} {g['maxBurst']}" for g in one["gates"] if g["maxBurst"])
+    if bursts := ", ".join(limits):
+        yield f"Largest burst of failures that each gate allows for (maxBurst): {bursts}."
+
+
+def _format_harm(gate: Plan) -> str:
+    result = "Pause" if gate["onHarm"] == OnHarm.PAUSE else "Harm"
+    return f"{result} if the candidate {gate['harmIf']}"
+
+
+def _format_needs(gate: Plan) -> Iterator[str]:
+    if requests := gate["requestsNeeded"]:
+        yield (
+            f"  To rule out bursts, the candidate needs about {requests:,} requests in total, and"
+            " more if some are bad (confirmBursts)."
+        )
+    if needed := gate["labelsNeeded"]:
+        counts = ", and ".join(map(format_estimate, needed))
+        unit = " positives" if MEASURES[gate["metric"]].only_positives else ""
+        least = f"{gate['minSamples']:,}{unit}"
+        yield f"  An equally good model needs {counts}. A better one needs at least {least}."
+        if gate.get("by"):
+            yield f"  This includes the segments, assuming {SEGMENTS} equal ones per column."
+        yield f"  {format_assumptions(gate['forecast'])}"
+
+
+def _format_builtin_notes(one: Plan) -> Iterator[str]:
+    if one["objective"]:
+        yield f"The model's objective: {one['objective']}."
+    if not one["builtinGates"]:
+        return
+    yield f"Built-in guardrails: {', '.join(one['builtinGates'])}."
+    if problem := one["packageProblem"]:
+        yield f"  The model's objective can change these, but its package was not read: {problem}."
+    else:
+        yield from (
+            f"  {gate['name']}: {_format_harm(gate)}." for gate in one["builtinGateDetails"]
+        )
+
+
+def _format_error_rates(one: Plan) -> str:
+    total, budget = one["totalGuardrailAlpha"], one["guardrailAlphaBudget"]
+    by_objective = one["objectiveAlpha"]
+    also = f", and at most {by_objective:.2%} from Objective gates" if by_objective else ""
+    return (
+        f"The probability of rolling back a healthy candidate is at most {total:.2%} from"
+        f" guardrails (the limit is {budget:.0%}){also}."
+    )
+
+
+def _format_steps_origin(one: Plan) -> str:
+    if one["filled"]:
+        return "the file specifies no steps, so these are the strategy's defaults"
+    return (
+        "a new model receives all traffic at once, without checks"
+        if one["strategy"] == StrategyType.IMMEDIATE
+        else "the steps come from the file"
+    )

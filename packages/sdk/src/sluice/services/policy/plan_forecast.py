@@ -1,0 +1,200 @@
+"""Forecasts the labels, positives and days that a Paired gate needs, and whether they fit."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from math import ceil, inf
+from typing import Any, Final
+
+from sluice_core.api.v1alpha1 import AnalysisStep, Gate, Metric, Spec
+from sluice_core.errors import SpecError
+from sluice_operator.judge.pairs.table import GROUP_SPAN
+from sluice_operator.rollout.gates import build_hypotheses, find_time_limit
+from sluice_operator.simulation.labels_needed import (
+    HoldoutFigures,
+    LabelEstimate,
+    describe_basis,
+    estimate_labels,
+)
+from sluice_operator.simulation.tallies import find_verdict_seconds
+
+from sluice.services.messages.durations import format_seconds
+
+RATE: Final = 1.0
+"""Predictions per second, unless the user specifies them."""
+_DAY, _HOUR = 86_400, 3_600
+_MIN_RATE, _MIN_COVERAGE = 1e-6, 1e-6
+_RESERVE = 2.0
+"""Advice allows for this multiple of the typical labels, because rollouts vary."""
+_WIDER, _WIDEST_MARGIN = (1.5, 2.0, 3.0), 0.5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelTraffic:
+    """How fast predictions and their labels arrive.
+
+    Raises:
+        SpecError: A value is out of range.
+    """
+
+    rate: float | None = None
+    coverage: float = 1.0
+    delay: timedelta = timedelta(0)
+
+    def __post_init__(self) -> None:
+        if self.rate is not None and not _MIN_RATE <= self.rate < inf:
+            raise SpecError(
+                f"--rate {self.rate:g}: must be a finite number of at least {_MIN_RATE:f}",
+                code="OutOfRange",
+            )
+        if not _MIN_COVERAGE <= self.coverage <= 1:
+            raise SpecError(
+                f"--label-coverage {self.coverage:g}: must be between {_MIN_COVERAGE:f} and 1",
+                code="OutOfRange",
+            )
+
+
+def find_cluster_retention(spec: Spec) -> timedelta:
+    """Return how long a cluster's ledger keeps predictions, unless its period is set."""
+    from sluice_ledger import retention  # noqa: PLC0415 - slow to import
+
+    needed = (
+        retention.compute_needed_days(one.labels.maturity) for one in spec.gates if one.labels
+    )
+    return timedelta(days=max((retention.DEFAULT_DAYS, *needed)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelForecast:
+    """The forecast for one gate. The gate and the spec must have their defaults."""
+
+    gate: Gate
+    spec: Spec
+    figures: HoldoutFigures
+    traffic: LabelTraffic
+    retention: timedelta | None
+    is_cluster: bool
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields that the forecast adds to a gate's plan."""
+        estimates, step = estimate_labels(self.gate, self.figures), self._find_step()[0]
+        needed = [one._asdict() | {"days": _to_days(self._find_seconds(one))} for one in estimates]
+        if not estimates:
+            return {"labelsNeeded": needed, "forecast": None}
+        limit = find_time_limit(self.spec, step).total_seconds() if step else inf
+        lost = list(self._check_retention())
+        forecast = {
+            "basis": describe_basis(self.gate, self.figures),
+            "rate": self.traffic.rate or RATE,
+            "isRateAssumed": self.traffic.rate is None,
+            "mirror": self._find_step()[1],
+            "labelCoverage": self._coverage,
+            "labelWaitDays": _to_days(self._wait),
+            "limitDays": _to_days(limit),
+            "retentionDays": self.retention.days if self.retention else None,
+            "isReachable": not lost and self._find_seconds(estimates[0]) < limit,
+            "warnings": [*lost, *self._check_time(estimates, limit)],
+        }
+        return {"labelsNeeded": needed, "forecast": forecast}
+
+    @property
+    def _maturity(self) -> float:
+        return build_hypotheses(self.gate).maturity
+
+    @property
+    def _wait(self) -> float:
+        return max(self._maturity, self.traffic.delay.total_seconds())
+
+    @property
+    def _coverage(self) -> float:
+        return 1.0 if self.gate.labels and self.gate.labels.default else self.traffic.coverage
+
+    def _find_step(self) -> tuple[AnalysisStep | None, int]:
+        """Return the first analysis that waits for the gate, and the latest mirrored percentage."""
+        mirror = 0
+        for step in self.spec.strategy.plan:
+            mirror = (step.mirror.percent if step.mirror else 0) or mirror
+            if step.analysis and self.gate.name in step.analysis.gates:
+                return step.analysis, mirror
+        return None, mirror
+
+    def _find_seconds(self, estimate: LabelEstimate, factor: float = 1.0) -> float:
+        rate = (self.traffic.rate or RATE) * self._coverage * self._find_step()[1] / 100
+        if not estimate.labels or not rate:
+            return inf
+        span = GROUP_SPAN if self.gate.by or self.gate.metric is Metric.CLASS_RECALL else 1
+        delay = self.traffic.delay.total_seconds()
+        return find_verdict_seconds(factor * estimate.labels / rate, delay, self._maturity, span)
+
+    def _check_retention(self) -> Iterator[str]:
+        if self.retention is None or self._wait <= self.retention.total_seconds():
+            return
+        days, kept = int(self._wait // _DAY) + 1, format_seconds(self.retention.total_seconds())
+        remedy = (
+            " by default. Declare labels.maturity on the gate, or set the chart value"
+            f" ledger.settings.retentionDays to at least {days}."
+            if self.is_cluster
+            else f". Raise its retention period to at least {days} days."
+        )
+        yield (
+            f"A verdict of {self.gate.name} is out of reach: labels take"
+            f" {format_seconds(self._wait)}, but the ledger deletes predictions after"
+            f" {kept}{remedy}"
+        )
+
+    def _check_time(self, estimates: tuple[LabelEstimate, ...], limit: float) -> Iterator[str]:
+        late = [n for n, one in enumerate(estimates) if self._find_seconds(one) > limit]
+        if not late:
+            return
+        estimate = estimates[late[0]]
+        when = f" if {estimate.assumption}" if late[0] else ""
+        remedies = ", or ".join(self._list_remedies(estimate, late[0], limit))
+        yield (
+            f"A verdict of {self.gate.name} is out of reach{when}: it needs"
+            f" {_format_need(self._find_seconds(estimate))}, but its step ends after"
+            f" {format_seconds(limit)}. To fix this, {remedies}."
+        )
+
+    def _list_remedies(self, estimate: LabelEstimate, place: int, limit: float) -> Iterator[str]:
+        step, mirror = self._find_step()
+        if step and (seconds := self._find_seconds(estimate, _RESERVE)) < inf:
+            longer = step.max_duration.total_seconds() + seconds - limit
+            yield f"set maxDuration to {ceil(longer / _HOUR)}h"
+        else:
+            yield "choose another metric"
+        if self._find_seconds(estimate, mirror / 100) < limit:
+            yield "mirror all requests"
+        if self._find_seconds(estimate, self._coverage) < limit:
+            yield "label more predictions"
+        for margin in (factor * self.gate.margin for factor in _WIDER):
+            wider = estimate_labels(self.gate.model_copy(update={"margin": margin}), self.figures)
+            if margin <= _WIDEST_MARGIN and self._find_seconds(wider[place]) < limit:
+                yield f"accept a margin of {margin:g}"
+                return
+
+
+def _to_days(seconds: float) -> float | None:
+    return None if seconds == inf else float(f"{seconds / _DAY:.4g}")
+
+
+def _format_need(seconds: float) -> str:
+    return "over ten million labels" if seconds == inf else f"about {format_seconds(seconds)}"
+
+
+def format_estimate(estimate: dict[str, Any]) -> str:
+    """Describe one entry of `labelsNeeded`."""
+    count = f"about {estimate['labels']:,}" if estimate["labels"] else "over ten million"
+    details = [f"{estimate['positives']:,} positives"] if estimate["positives"] else []
+    details += [format_seconds(estimate["days"] * _DAY)] if estimate["days"] else []
+    more = f" ({', '.join(details)})" if details else ""
+    return f"{count} labels{more} if {estimate['assumption']}"
+
+
+def format_assumptions(forecast: dict[str, Any]) -> str:
+    """Describe what a forecast is based on."""
+    wait = forecast["labelWaitDays"] * _DAY
+    return (
+        f"{forecast['basis']} The times assume a prediction rate of {forecast['rate']:g}/s,"
+        f" {forecast['mirror']}% mirroring, and labels for {100 * forecast['labelCoverage']:g}%"
+        f" that count {f'after {format_seconds(wait)}' if wait else 'at once'}."
+    ).lstrip()

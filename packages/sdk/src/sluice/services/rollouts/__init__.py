@@ -1,0 +1,1 @@
+"""Reads, controls and waits for rollouts."""

@@ -1,0 +1,246 @@
+"""Requests rollout actions, and describes their results and what to do if they had no effect."""
+
+import time
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Literal, cast
+
+from sluice_core.api.rolloutaction import ActionState
+from sluice_core.errors import SpecError
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.types import Action, ActionVerb, Revision
+from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
+from sluice_kube.resources import ROLLOUT_ACTION
+from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_operator.controller.pending_actions import parse_action
+from sluice_operator.controller.restore import parse_status
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.lock import lock_owner_pid
+from sluice_operator.rollout.rules.actions import find_previous_stable
+from sluice_operator.rollout.status import Status
+
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.rollouts.status import open_rollouts
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
+
+ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
+"""How long a command waits for an action's result, which covers several controller passes."""
+_CANDIDATE_VERBS = {
+    ActionVerb.ABORT: "abort",
+    ActionVerb.ACCEPT: "accept",
+    ActionVerb.PAUSE: "pause",
+    ActionVerb.RESUME: "resume",
+    ActionVerb.PROMOTE: "promote",
+    ActionVerb.PROMOTE_FULL: "promote",
+    ActionVerb.SKIP_STEP: "skip",
+}
+"""The actions that apply to a rollout in progress, with their commands."""
+_PROMOTE_ADVICE = (
+    ". `promote` only approves a step that is waiting for approval; use `skip` to end any other"
+    " step, or `promote --full` to skip all remaining steps"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ActionResult:
+    """The result of an action."""
+
+    state: Literal["done", "ignored", "pending"]
+    summary: str
+    """The action with its effect so far. It is empty if the action was ignored."""
+    warning: str = ""
+    """Why the action was ignored or is pending, or a risk of a completed one."""
+    first_by: str = ""
+    """The user who had already requested the same action, if this request repeats it."""
+
+
+def request_action(
+    target: Target, name: str, verb: str, reason: str, *, force: bool = False, revision: str = ""
+) -> ActionResult:
+    """Request an action, and return its result.
+
+    Wait briefly for the result, so that an ignored action is not mistaken for a completed one.
+    With `revision`, the controller ignores the action unless it applies to that revision.
+
+    Raises:
+        SpecError: The action repeats an undo, and `force` is not set.
+    """
+    rollouts = open_rollouts(target)
+    # Read first: if stable changes before the check, the controller ignores the action.
+    chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
+    if verb == ActionVerb.UNDO and not force:
+        reject_repeated_undo(target, parse_status(rollouts.find(name)))
+    return submit_action(target, rollouts, name, ActionVerb(verb), chosen, reason)
+
+
+def submit_action(
+    target: Target,
+    rollouts: Rollouts,
+    name: str,
+    verb: ActionVerb,
+    revision: str,
+    reason: str,
+    *,
+    key: str = "",
+    step: int | None = None,
+) -> ActionResult:
+    """Create a RolloutAction and return its result.
+
+    If an action with the name `key` exists, return the result of that one instead.
+    """
+    first = None
+    try:
+        if target.is_cluster:
+            by = cast("KubernetesClient", rollouts.cluster).whoami()
+            asked = rollouts.ask(name, verb, revision, reason, by, key=key, step=step)
+        else:
+            asked = open_home(target.home).ask(name, verb, revision, reason, key, step=step)
+    except AlreadyExistsError:
+        first = rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, key)
+        if first is None:
+            raise
+        asked = parse_action(first)
+    is_answered = first is not None and bool(first.get("status"))
+    if target.is_cluster or is_answered or lock_owner_pid(open_home(target.home)) is not None:
+        result = wait_for_result(target, rollouts, name, asked)
+    else:
+        why = "Sluice is not running; the action takes effect after `sluice up`"
+        result = _build_pending(name, asked, why)
+    return result if first is None else replace(result, first_by=asked.by)
+
+
+def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action) -> ActionResult:
+    """Return the result of an action. It is pending if the controller does not respond in time."""
+    deadline = time.monotonic() + ANSWER_SECONDS
+    while time.monotonic() < deadline:
+        try:
+            result = rollouts.result_of(name, asked)
+        except ClusterError as error:  # the user may lack read permission
+            why = f"the action was requested, but its result cannot be read: {error}"
+            return _build_pending(name, asked, why)
+        if result.state is ActionState.IGNORED:
+            status = _read_status(rollouts, name, asked)
+            why = explain_ignored(target, asked.verb, status, result.message)
+            return ActionResult(state="ignored", summary="", warning=why)
+        if result.state is ActionState.DONE:
+            subject = add_model_names(asked.revision, {asked.revision: result.model})
+            status = _read_status(rollouts, name, asked)
+            effect = format_effect(target, asked.verb, status)
+            return ActionResult(
+                state="done",
+                summary=f"{asked.verb} of {subject}{effect and f'; {effect}'}",
+                warning=find_undo_warning(asked.verb, status),
+            )
+        time.sleep(ANSWER_POLL_SECONDS)
+    hint = format_hint(target, "rollout", "get", name)
+    return _build_pending(
+        name, asked, f"the controller has not processed the action yet; see {hint}"
+    )
+
+
+def _build_pending(name: str, asked: Action, why: str) -> ActionResult:
+    return ActionResult(state="pending", summary=f"{asked.verb} for {name}", warning=why)
+
+
+def reject_repeated_undo(target: Target, status: Status) -> None:
+    """Check that an undo would neither restore a rolled-back model nor remove a restored one.
+
+    Raises:
+        SpecError: The undo requires `--force`.
+    """
+    restored = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
+    if status.stable is None or restored is None or status.on_trial:
+        return  # the controller ignores the action
+    name, stable = status.deployment, _format_revision(status.stable)
+    latest = status.retreat or (status.history[-1] if status.history else None)
+    if restored.name in status.rejected:
+        why = f"it would replace {stable} with {_format_revision(restored)}, which was rolled back"
+    elif latest is not None and latest.outcome is Outcome.UNDONE:
+        why = (
+            f"the last promotion was already undone, and another undo would replace {stable} with"
+            f" {_format_revision(restored)}"
+        )
+    else:
+        return
+    raise SpecError(
+        f"{name}: refusing to undo, because {why}. To switch to that model without rollout steps,"
+        f" run `{target.format_command('rollout', 'undo', name, '--force')}`",
+        code="RepeatedUndo",
+    )
+
+
+def format_effect(target: Target, verb: ActionVerb, status: Status) -> str:
+    """Describe where a completed abort or undo has moved traffic so far, or return ""."""
+    if verb not in {ActionVerb.ABORT, ActionVerb.UNDO} or status.stable is None:
+        return ""
+    stable = _format_revision(status.stable)
+    watch = f"follow it with {format_hint(target, 'rollout', 'watch', status.deployment)}"
+    if status.phase is Phase.ROLLING_BACK:
+        return f"traffic is returning to {stable}; {watch}"
+    if status.going_back and status.candidate is not None:
+        restored = _format_revision(status.candidate)
+        if status.phase is Phase.PROMOTING:
+            return f"traffic is returning to {restored}; {watch}"
+        return f"{stable} keeps serving until {restored} is ready; {watch}"
+    if status.on_trial:
+        return f"{stable} is stable, and another rollout has started; {watch}"
+    return f"all traffic goes to {stable}"
+
+
+def find_undo_warning(verb: ActionVerb, status: Status) -> str:
+    """Return a warning if an undo restores a model that was itself rolled back, or ""."""
+    restored = status.candidate if status.going_back and status.on_trial else status.stable
+    if verb is not ActionVerb.UNDO or restored is None or restored.name not in status.rejected:
+        return ""
+    return f"this undo restores {_format_revision(restored)}, which was rolled back earlier"
+
+
+def explain_ignored(target: Target, verb: ActionVerb, status: Status, message: str) -> str:
+    """Explain why an action was ignored. `message` is the controller's explanation."""
+    if status.stable is None:
+        return message
+    name, stable = status.deployment, _format_revision(status.stable)
+    if verb in _CANDIDATE_VERBS and status.phase is Phase.ROLLING_BACK:
+        return f"{name} is already rolling back to {stable}"
+    if verb in _CANDIDATE_VERBS and not status.on_trial:
+        text = (
+            f"nothing to {_CANDIDATE_VERBS[verb]}: {name} has no rollout in progress (phase"
+            f" {status.shown_phase}), and {stable} is stable"
+        )
+        # after a rollback, an undo would remove the model that has just been restored
+        is_undoable = status.phase in {Phase.HEALTHY, Phase.BAKING} and status.attempt > 1
+        advice = f". To roll back its promotion, run {format_hint(target, 'rollout', 'undo', name)}"
+        return text + advice if verb is ActionVerb.ABORT and is_undoable else text
+    return _explain_other(target, verb, status, message, stable)
+
+
+def _explain_other(
+    target: Target, verb: ActionVerb, status: Status, message: str, stable: str
+) -> str:
+    name = status.deployment
+    if verb is ActionVerb.UNDO and status.on_trial:
+        if status.going_back:
+            return f"an undo of {stable} is already in progress"
+        abort = format_hint(target, "rollout", "abort", name)
+        return f"{name} has a rollout in progress; to stop it, run {abort}"
+    if verb is ActionVerb.UNDO and status.phase in IDLE_PHASES:
+        return f"nothing to undo: the history of {name} has no stable model before {stable}"
+    if verb is ActionVerb.RETRY and not status.rejected:
+        return f"nothing to retry: no model of {name} has been rolled back"
+    return message + _PROMOTE_ADVICE if verb is ActionVerb.PROMOTE else message
+
+
+def _format_revision(revision: Revision) -> str:
+    return f"{name_model(revision)} ({revision.name})"
+
+
+def _read_status(rollouts: Rollouts, name: str, asked: Action) -> Status:
+    """Return the status after an action, or an empty one if it is unreadable or not yet saved."""
+    with suppress(SluiceError):
+        status = parse_status(rollouts.find(name))
+        if status.last_action >= asked.id:
+            return status
+    return Status(deployment=name)

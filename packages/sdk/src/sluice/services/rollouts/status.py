@@ -1,0 +1,218 @@
+"""Reads and follows the rollouts of a local installation or a cluster."""
+
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from sluice_core.errors import SpecError
+from sluice_core.phase import DEGRADED, IDLE_PHASES
+from sluice_kube.errors import ExternalError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import lock_owner_pid
+
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.durations import parse_option
+from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
+
+REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 0.5, 2.0
+PENDING_MESSAGE = "The controller has not processed the latest change yet"
+STOPPED = "Stopped"
+"""The phase shown for every deployment while the local installation is not running."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A deployment as it was read at one moment, with its view."""
+
+    body: Object
+    view: RolloutView
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the rollout of the current spec is over, or cannot continue."""
+        return is_over(self.view) and is_up_to_date(self.body)
+
+    @property
+    def is_promoted(self) -> bool | None:
+        """Whether the desired model has all traffic, or None if the outcome is still pending.
+
+        A promotion that late labels contradict counts only after a user has accepted it.
+        """
+        if not self.is_settled or self.view["phase"] == STOPPED or _lacks_version(self.view):
+            return None
+        is_disputed = is_rejected(self.view) or describe_overturned(self.view)
+        return bool(self.view["phase"] == "Healthy") and not is_disputed
+
+
+def open_cluster(target: Target) -> tuple["KubernetesClient", Rollouts]:
+    """Return a client for the target cluster with the user's credentials, and its rollouts.
+
+    Raises:
+        ClusterError: The login failed, or the namespace is not a valid name.
+    """
+    from sluice.services.installation.cluster.installation import log_in  # noqa: PLC0415 - slow to import
+
+    cluster, namespace, context = log_in(target)
+    where = f"context {context}" if context else "this cluster"
+    return cluster, Rollouts(
+        cluster=cluster,
+        namespace=namespace,
+        place=f"namespace {namespace} of {where}",
+        advice_if_empty="check -n and --context, or apply a ModelDeployment",
+    )
+
+
+def open_rollouts(target: Target) -> Rollouts:
+    """Open the rollouts of the target installation."""
+    return open_cluster(target)[1] if target.is_cluster else open_home(target.home).rollouts
+
+
+def list_views(target: Target, rollouts: Rollouts) -> list[RolloutView]:
+    """Return the view of each deployment."""
+    return [
+        _observed_view(target, body) if "status" in body else _pending_view(body)
+        for body in rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
+    ]
+
+
+def list_current_views(target: Target) -> list[RolloutView]:
+    """Return the view of each deployment, as `build_current_view` does."""
+    rollouts = open_rollouts(target)
+    bodies = rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
+    return [build_current_view(target, body) for body in bodies]
+
+
+def build_current_view(target: Target, body: Object) -> RolloutView:
+    """Return a view whose phase is `Pending` while the status is about an earlier spec."""
+    view = build_view(body) if "status" in body else _pending_view(body)
+    if "status" not in body or not is_up_to_date(body):
+        view |= {"phase": "Pending", "message": PENDING_MESSAGE}
+    return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
+
+
+def read_snapshot(target: Target, rollouts: Rollouts, name: str) -> Snapshot:
+    """Read a deployment.
+
+    Raises:
+        SpecError: The deployment does not exist or has not been reconciled yet.
+    """
+    body = rollouts.find(name)
+    return Snapshot(body=body, view=_observed_view(target, body))
+
+
+def watch_rollout(target: Target, name: str, timeout: str) -> Iterator[Snapshot]:
+    """Yield snapshots of a deployment until its rollout settles.
+
+    Raises:
+        ExternalError: The timeout, a duration such as `30m`, expired.
+    """
+    rollouts = open_rollouts(target)
+    deadline = time.monotonic() + parse_option(timeout).total_seconds() if timeout else None
+    while True:
+        yield (latest := read_snapshot(target, rollouts, name))
+        if latest.is_settled:
+            return
+        if deadline is not None and time.monotonic() > deadline:
+            raise ExternalError(
+                f"{name}: timed out after {timeout}, still in phase {latest.view['phase']}:"
+                f" {latest.view['message']}",
+                code="RolloutTimeout",
+            )
+        time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
+
+
+def _pending_view(body: Object) -> RolloutView:
+    """Return the view of a deployment that has not been reconciled yet."""
+    unknown = {"stable": None, "candidate": None, "step": None, "weight": 0, "outage": ""}
+    return {"name": name_of(body), "phase": "Pending", "modelNames": {}, **unknown}
+
+
+def is_over(view: RolloutView) -> bool:
+    """Return whether the rollout has settled. It has not while a model server is starting."""
+    if view["phase"] == STOPPED or (view["phase"] == "Pending" and _lacks_version(view)):
+        return True
+    if view.get("governance", {}).get("waiting"):
+        return is_rejected(view)
+    if _is_reconciling(view):  # an idle phase between two attempts is not an outcome
+        return False
+    if view["phase"] == DEGRADED:
+        return view["stable"] in view["failed"] or view["stable"] in view.get("ready", ())
+    return view["phase"] in {phase.value for phase in IDLE_PHASES}
+
+
+def is_rejected(view: RolloutView) -> bool:
+    """Return whether an approver has rejected the desired model, so that it will not start."""
+    return bool(view.get("governance", {}).get("rejected"))
+
+
+def _is_reconciling(view: RolloutView) -> bool:
+    return any(one["type"] == "Reconciling" and one["status"] for one in view.get("conditions", ()))
+
+
+def _lacks_version(view: RolloutView) -> bool:
+    return any(one["reason"] == "AliasUnresolved" for one in view["conditions"])
+
+
+def is_up_to_date(body: Object) -> bool:
+    """Return whether the controller has observed the latest generation."""
+    observed = (body.get("status") or {}).get("observedGeneration")
+    return bool(observed == body["metadata"].get("generation"))
+
+
+def _observed_view(target: Target, body: Object) -> RolloutView:
+    """Return the view of a reconciled deployment.
+
+    Raises:
+        SpecError: The deployment has not been reconciled yet.
+    """
+    if "status" not in body:
+        next_step = (
+            f"run {format_hint(target, 'doctor')} to find out why"
+            if target.is_cluster
+            else "run `sluice up`"
+        )
+        raise SpecError(
+            f"{name_of(body)}: the deployment was applied, but no controller has processed it yet;"
+            f" {next_step}",
+            code="NotReconciled",
+        )
+    view = build_view(body)
+    if "governance" in view:
+        view["governance"]["command"] = target.format_command("approvals", view["name"])
+    return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
+
+
+def mark_if_stopped(view: RolloutView, home: Home) -> RolloutView:
+    """Return the view, marked as stopped if the local installation is not running."""
+    if lock_owner_pid(home) is not None:
+        return view
+    message = (
+        "Sluice is not running, so no requests are served; run `sluice up` (last status:"
+        f" {view['message']})"
+    )
+    if "stream" in view:
+        stopped = {"reason": "NotRunning", "message": "Sluice is not running", "workers": []}
+        view = view | {"stream": {"lagging": True, "replicas": 0, **stopped}}
+    return view | {
+        "phase": STOPPED,
+        "message": message,
+        "ready": [],
+        "observed": None,
+        "outage": "",
+    }
+
+
+def read_view(home: Home, name: str) -> RolloutView:
+    """Return the latest view of a local deployment.
+
+    Raises:
+        SpecError: The deployment does not exist or has not been reconciled yet.
+    """
+    return _observed_view(Target(home=home.root), home.rollouts.find(name))

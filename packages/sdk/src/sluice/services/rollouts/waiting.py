@@ -1,0 +1,374 @@
+"""Waits until one particular model serves, and reports what the rollout is waiting for."""
+
+import re
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NoReturn
+
+from sluice_base.masking import hide_passwords
+from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import Home
+from sluice_operator.registry.uri import parse_alias
+from sluice_operator.rollout.revision import run_name
+
+from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.local.control import find_endpoint, is_running
+from sluice.services.messages.notices import inform, warn
+from sluice.services.rollouts.actions import ANSWER_SECONDS
+from sluice.services.rollouts.status import (
+    CLUSTER_REFRESH_SECONDS,
+    PENDING_MESSAGE,
+    is_over,
+    is_rejected,
+    is_up_to_date,
+    open_rollouts,
+)
+from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned, name_models
+
+POLL_SECONDS = 0.1
+"""The interval in local mode, where a poll only reads a file."""
+IDLE_SECONDS = 10.0
+"""How long a gate may receive no data before a wait warns about it."""
+SLOW_SECONDS = 90.0
+"""How long any other cause may hold a rollout before a wait warns about it."""
+_NEED_PEOPLE: Final = frozenset({"Suspended", "WaitingForSignOff", "PreviewUnavailable"})
+_TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking", "SettlingAfterPreview"})
+"""The status codes of waits that end at a known time."""
+_WAITS_FOR_PEOPLE: Final = {
+    "WaitingForApproval": "In Python, call `promote()` or `abort()`",
+    "WaitingForClearance": "To see the evidence and how to approve, run {approvals}",
+}
+"""Advice by status code."""
+_PAUSES: Final = {
+    "Incompatible": (
+        "Call `client.deploy(model, policy={'compatibility': {'accept': [...]}})`, or `abort()`"
+    ),
+    "TradeOff": "",
+    "Overturned": "",
+}
+"""Advice for the pauses that `resume` does not end, unless their message already has it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Model:
+    """One exact model. An empty digest matches any package."""
+
+    uri: str
+    digest: str = ""
+    first_attempt: int = field(default=0, compare=False)
+    """Attempts with a lower number belong to an earlier rollout of the same model."""
+
+    def matches(self, other: Mapping[str, Any] | None) -> bool:
+        """Return whether a revision, or the model of a spec, is this model."""
+        if not other or other["uri"] != self.uri:
+            return False
+        return not self.digest or other.get("digest", "") in {"", self.digest}
+
+
+def list_revisions(body: Object) -> Iterator[Object]:
+    """Yield the revisions of a deployment: the running ones, then earlier ones, newest first."""
+    status = body.get("status") or {}
+    yield from filter(None, map(status.get, ("stable", "candidate", "previous")))
+    yield from (past["revision"] for past in reversed(status.get("history", ())))
+
+
+def list_stable_revisions(body: Object) -> Iterator[Object]:
+    """Yield the current and earlier stable revisions, which need no new clearance."""
+    status = body.get("status") or {}
+    yield from filter(None, map(status.get, ("stable", "previous")))
+    history = status.get("history", ())
+    yield from (past["revision"] for past in history if past["outcome"] == Outcome.PROMOTED)
+
+
+def find_desired(body: Object) -> Model | None:
+    """Return the model that the spec selects, or None while its alias is not resolved."""
+    model = body["spec"]["model"]
+    if parse_alias(model["uri"]):
+        known = (body.get("status") or {}).get("registry") or {}
+        model = known.get("version") if known.get("alias") == model["uri"] else None
+    return Model(uri=model["uri"], digest=model.get("digest", "")) if model else None
+
+
+def find_attempt(body: Object, model: Model) -> int:
+    """Return the number of the model's latest attempt, or 0 if it has none."""
+    status = body.get("status") or {}
+    if model.matches(status.get("candidate")):
+        return int(status["attempt"])
+    return int(find_last_ended(body, model).get("number", 0))
+
+
+def find_last_ended(body: Object, model: Model) -> Object:
+    """Return the model's latest finished attempt, which is empty if it has none."""
+    history = reversed((body.get("status") or {}).get("history", ()))
+    return next((past for past in history if model.matches(past["revision"])), {})
+
+
+def find_first_attempt(body: Object, model: Model) -> int:
+    """Return the lowest attempt that can result from deploying the model now."""
+    status = body.get("status") or {}
+    is_running = any(model.matches(status.get(role)) for role in ("stable", "candidate"))
+    return find_attempt(body, model) if is_running else int(status.get("attempt", 0)) + 1
+
+
+def _is_superseded(body: Object, model: Model) -> bool:
+    """Return whether the spec has moved on to another model."""
+    if not parse_alias(body["spec"]["model"]["uri"]):
+        return not model.matches(body["spec"]["model"])
+    desired = find_desired(body)
+    # The controller reads an alias periodically, so it may not have seen this model yet.
+    return desired is not None and desired.uri != model.uri and find_attempt(body, model) > 0
+
+
+def _awaits_alias(body: Object, model: Model) -> bool:
+    """Return whether the controller may not have seen the alias move to this model yet."""
+    if not parse_alias(body["spec"]["model"]["uri"]):
+        return False
+    desired = find_desired(body)
+    is_elsewhere = desired is None or desired.uri != model.uri
+    return is_elsewhere and find_attempt(body, model) < model.first_attempt
+
+
+def wait_for_model(
+    target: Target, name: str, model: Model | None, timeout: float | None, *, bake: bool
+) -> None:
+    """Wait until a model serves all requests.
+
+    Args:
+        target: The installation.
+        name: The name of the deployment.
+        model: The model, or None for the one that the spec selects now.
+        timeout: The limit in seconds, if any.
+        bake: Whether to wait for the end of the bake period too.
+
+    Raises:
+        RolloutError: The model was rolled back or superseded, or cannot serve.
+        UnavailableError: The local installation is not running.
+        WaitTimeoutError: The timeout expired.
+    """
+    rollouts, reporter = open_rollouts(target), _Reporter(target, name)
+    for _ in _poll(target, timeout):
+        body = _read(target, rollouts, name)
+        model = model or find_desired(body)
+        view = build_view(body) if _is_current(target, body) else None
+        if view and _has_arrived(body, view, model, bake=bake):
+            inform(f"{name}: {_format_model(model)} serves all requests")
+            if overturned := describe_overturned(view):
+                warn(f"{name}: {overturned}")
+            return
+        state = reporter.report(body, view)
+    raise WaitTimeoutError(
+        f"{name}: the wait for {_format_model(model)} timed out after {timeout:g} seconds, but the"
+        f" rollout continues. {state}",
+        code="RolloutTimeout",
+    )
+
+
+def wait_for_revision(target: Target, name: str, model: Model) -> str:
+    """Return the revision of a model for an action. The controller may need a moment to create it.
+
+    Raises:
+        RolloutError: The spec selects another model, or the rollout has not started.
+    """
+    rollouts = open_rollouts(target)
+    for _ in _poll(target, ANSWER_SECONDS):
+        body = _read(target, rollouts, name)
+        if _awaits_alias(body, model):
+            continue
+        if _is_superseded(body, model):
+            raise _build_superseded_error(body, model)
+        found = next(filter(model.matches, list_revisions(body)), None)
+        if found and is_up_to_date(body):
+            return str(found["name"])
+    raise RolloutError(
+        f"{name}: no action was requested, because the rollout of {_format_model(model)} has not"
+        " started yet; try again shortly",
+        code="NoRevision",
+    )
+
+
+def wait_for_record(target: Target, body: Object, attempt: int) -> None:
+    """Wait briefly for the record of an attempt, which the controller writes after the status."""
+    status, name = body.get("status") or {}, name_of(body)
+    outcome = {past["number"]: past["outcome"] for past in status.get("history", ())}.get(attempt)
+    is_recent = attempt > 0 and status.get("attempt", 0) in {attempt, attempt + 1}
+    if not is_recent or not (target.is_cluster or is_running(target.home)):
+        return
+    rollouts = open_rollouts(target)
+    for _ in _poll(target, ANSWER_SECONDS):
+        run = rollouts.cluster.get(ROLLOUT_RUN, rollouts.namespace, run_name(name, attempt)) or {}
+        recorded = run.get("status") or {}
+        if recorded.get("decisions") and outcome in {None, recorded.get("outcome")}:
+            return
+
+
+def wait_for_deletion(target: Target, name: str, timeout: float | None) -> None:
+    """Wait until a deleted deployment is gone.
+
+    Raises:
+        WaitTimeoutError: The timeout expired.
+    """
+    rollouts = open_rollouts(target)
+    for _ in _poll(target, timeout):
+        body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name)
+        if body is None or "deletionTimestamp" not in body["metadata"]:
+            return
+    raise WaitTimeoutError(
+        f"{name} is still being deleted after {timeout:g} seconds", code="DeletionTimeout"
+    )
+
+
+def _poll(target: Target, timeout: float | None) -> Iterator[None]:
+    """Yield at once, and then periodically until the timeout. The interval grows in a cluster."""
+    interval, longest = POLL_SECONDS, CLUSTER_REFRESH_SECONDS if target.is_cluster else POLL_SECONDS
+    deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+    yield
+    while (left := deadline - time.monotonic()) > 0:
+        time.sleep(min(left, interval))
+        interval = min(1.5 * interval, longest)
+        yield
+
+
+def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
+    body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name)
+    if body is None or "deletionTimestamp" in body["metadata"]:
+        raise RolloutError(f"{name}: the deployment was deleted", code="DeploymentDeleted")
+    if not target.is_cluster and not is_running(target.home):
+        raise UnavailableError(
+            f"{name}: Sluice is not running, so no requests are served; call `client.up()` to"
+            f" resume. If it stopped unexpectedly, see {target.home / 'logs' / 'controller.log'}",
+            code="NotRunning",
+        )
+    return body
+
+
+def _is_current(target: Target, body: Object) -> bool:
+    """Return whether the status is about this spec, and not left over from an earlier process."""
+    if "status" not in body or not is_up_to_date(body):
+        return False
+    return target.is_cluster or find_endpoint(Home(root=target.home)) is not None
+
+
+def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: bool) -> bool:
+    """Return whether the model serves all requests.
+
+    Raises:
+        RolloutError: It will not do so unless a user intervenes.
+    """
+    status, name = body["status"], name_of(body)
+    is_stable = model is not None and model.matches(status.get("stable"))
+    is_stable = is_stable and view["stable"] not in view["rejected"]  # an undo is in progress
+    if is_stable and _stable_has_all_traffic(view):
+        return not (bake and view["phase"] == Phase.BAKING)
+    _check_can_start(view, model)
+    if model is None:
+        return False
+    is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
+    if is_failed or (view["phase"] == Phase.FAILED and model.matches(status.get("candidate"))):
+        raise RolloutError(f"{name}: {name_models(view, view['message'])}", code="RolloutFailed")
+    if _awaits_alias(body, model):
+        return False
+    is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
+    is_ended = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
+    if not is_leaving and (_is_superseded(body, model) or (is_ended and not is_stable)):
+        _raise_ending(body, view, model)
+    return False
+
+
+def _check_can_start(view: RolloutView, model: Model | None) -> None:
+    for one in view["conditions"]:
+        if one["reason"] in {"TemplateUnmet", "AliasUnresolved"}:
+            raise RolloutError(f"{view['name']}: {one['message']}", code=one["reason"])
+    if is_rejected(view) and model is not None and model.uri == view["governance"]["waiting"]:
+        raise RolloutError(f"{view['name']}: {view['message']}", code="ModelRejected")
+
+
+def _stable_has_all_traffic(view: RolloutView) -> bool:
+    if view["stable"] not in view["ready"] or view["outage"] or view["observed"] is None:
+        return False
+    return not view["weight"] and set(view["observed"]["weights"]) == {view["stable"]}
+
+
+def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
+    name, past = name_of(body), find_last_ended(body, model)
+    subject = f"{name}: {_format_model(model)}"
+    if past and past["revision"]["name"] in view["rejected"]:
+        was_promoted = past["outcome"] == Outcome.PROMOTED
+        cause = "its promotion was undone" if was_promoted else name_models(view, past["cause"])
+        raise RolloutError(
+            f"{subject} was rolled back: {cause}. Call `explain()` for the evidence, or `retry()`"
+            " to roll it out again",
+            code="RolledBack",
+        )
+    raise _build_superseded_error(body, model)
+
+
+def _build_superseded_error(body: Object, model: Model) -> RolloutError:
+    """Return the error for a model that the spec no longer selects."""
+    return RolloutError(
+        f"{name_of(body)}: {_format_model(model)} was superseded, because the deployment now"
+        f" specifies {_format_model(find_desired(body))}",
+        code="Superseded",
+    )
+
+
+def _format_model(model: Model | None) -> str:
+    return hide_passwords(model.uri) if model else "the version of its alias"
+
+
+class _Reporter:
+    """Reports each step once, and warns once about each obstacle."""
+
+    def __init__(self, target: Target, name: str) -> None:
+        self._target, self._name = target, name
+        self._first_seen: dict[object, float] = {}
+        self._warned: set[object] = set()
+
+    def report(self, body: Object, view: RolloutView | None) -> str:
+        """Report the state if it is new, and return it with any advice."""
+        if view is None:
+            where: tuple[object, ...] = ()
+            state = f"Pending: {PENDING_MESSAGE}"
+        else:
+            where = (view["phase"], (view["step"] or {}).get("index"), body["status"].get("code"))
+            state = f"{view['phase']}: {name_models(view, view['message'])}"
+        if where not in self._first_seen:
+            inform(f"{self._name}: {state}")
+        advice, is_stuck = self._find_obstacle(body, view, self._measure_age(where))
+        state += f". {advice}" if advice else ""
+        if is_stuck and where not in self._warned:
+            self._warned.add(where)
+            warn(f"{self._name} is still waiting. {state}")
+        return state
+
+    def _measure_age(self, key: object) -> float:
+        return time.monotonic() - self._first_seen.setdefault(key, time.monotonic())
+
+    def _find_obstacle(
+        self, body: Object, view: RolloutView | None, age: float
+    ) -> tuple[str, bool]:
+        """Return advice for the current state, and whether it is time to warn about it."""
+        if view is None:
+            doctor = f"If this persists, run {format_hint(self._target, 'doctor')}"
+            return doctor if self._target.is_cluster else "", age >= SLOW_SECONDS
+        code = body["status"].get("code")
+        if code in _WAITS_FOR_PEOPLE:
+            approvals = format_hint(self._target, "approvals", self._name)
+            return _WAITS_FOR_PEOPLE[code].format(approvals=approvals), True
+        if (reason := (body["status"].get("pause") or {}).get("reason")) in _PAUSES:
+            return _PAUSES[reason], True
+        if view["phase"] == "Paused" or code in _NEED_PEOPLE:
+            return "" if code in _NEED_PEOPLE else "Call `resume()`, `skip()` or `abort()`", True
+        if code != "WaitingForGates":
+            return "", age >= SLOW_SECONDS and code not in _TIMERS
+        named = set(re.findall(r"[\w-]+", view["message"]))
+        counts = [(g["name"], g.get("samples", 0)) for g in view["gates"] if g["name"] in named]
+        idle = [self._measure_age((view["attempt"], *count)) >= IDLE_SECONDS for count in counts]
+        advice = (
+            "Gates need traffic, and a quality gate also needs labels: send them with"
+            " `client.predict()` and `client.label()`"
+        )
+        return advice, any(idle)

@@ -1,0 +1,1 @@
+"""Sends requests to deployments, and manages their API tokens."""

@@ -1,0 +1,270 @@
+"""Requests a prediction for each row of a DataFrame from a deployment.
+
+Each row is a request of its own. It therefore has its own ID for a label, and a rollout routes and
+counts it like an application's request.
+"""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, Final
+
+import pandas as pd
+import pyarrow as pa
+from sluice_client import Prediction, Predictor
+from sluice_client.endpoints import METADATA_SECONDS
+from sluice_client.v2 import PROBABILITIES, to_json_value
+from sluice_components.errors import ContractError
+from sluice_components.table.arrow_types import to_text
+from sluice_components.table.cells import clean_text
+from sluice_components.table.convert import SettledFormat, convert_column
+from sluice_components.table.format import MISSING_WORDS
+from sluice_kube.errors import ExternalError
+from sluice_package.portable.output_rule import PROBABILITY_PREFIX
+from sluice_package.schema import ColumnType
+
+from sluice.errors import AccessError, InvalidInputError, SluiceError, UnavailableError
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
+from sluice.services.serving.served_model import find_problems, find_router, open_predictor
+
+THREADS: Final = 4
+"""The number of concurrent requests, which hides the latency of a forwarded port."""
+_POLL_SECONDS: Final = 0.2
+_PARSED_TYPES: Final = {
+    "INT64": ColumnType.INTEGER,
+    "FP64": ColumnType.FLOAT,
+    "BOOL": ColumnType.BOOLEAN,
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestOptions:
+    """The options of `Client.predict`."""
+
+    id_column: str | None
+    user_column: str | None
+    subject_column: str | None = None
+    probabilities: bool
+    missing: Sequence[str] | None
+    token: str | None
+    timeout: float
+
+
+_recent_inputs: Final[dict[tuple[Target, str], tuple[float, Mapping[str, str]]]] = {}
+"""The inputs of deployments in clusters, with the time at which they expire.
+
+Seldon's agent counts a metadata request as a success, so one for each call would hide errors.
+"""
+
+
+def predict_rows(
+    target: Target, name: str, frame: pd.DataFrame, options: RequestOptions
+) -> pd.DataFrame:
+    """Return the response for each row, with the frame's index.
+
+    Raises:
+        SluiceError: A request failed. The message names its row.
+    """
+    ids = _read_keys(frame, options.id_column, "id_column")
+    if options.id_column is not None and (None in ids or len(set(ids)) < len(ids)):
+        raise InvalidInputError(
+            f"the column {options.id_column!r} has missing or repeated values; give each row a"
+            " unique ID, or omit `id_column`",
+            code="InvalidId",
+        )
+    users = _read_keys(frame, options.user_column, "user_column")
+    subjects = _read_keys(frame, options.subject_column, "subject_column")
+    known = _recall_inputs(target, name, frame)
+    with (
+        _forget_inputs_on_error(target, name),
+        _open_router(target, name) as url,
+        open_predictor(
+            url, name, token=options.token, timeout=options.timeout, inputs=known
+        ) as model,
+    ):
+        try:
+            inputs = known or _read_inputs(model, 0 if target.is_cluster else options.timeout)
+            if target.is_cluster and not known:
+                _recent_inputs[target, name] = (time.monotonic() + METADATA_SECONDS, inputs)
+            records = _build_records(frame, inputs, options.missing)
+        except AccessError as error:
+            advice = "pass `token`, or set SLUICE_TOKEN"
+            raise AccessError(f"{error} ({advice})", code=error.code) from None
+
+        def predict(row: int) -> Prediction:
+            try:
+                return model.predict(
+                    records[row],
+                    user=users[row],
+                    subject=subjects[row],
+                    request_id=ids[row],
+                    probabilities=options.probabilities,
+                )
+            except SluiceError as error:
+                cause = str(error).replace(": row 0: ", ": ")
+                raise type(error)(f"row {frame.index[row]}: {cause}", code=error.code) from None
+
+        pool = ThreadPoolExecutor(THREADS, "sluice-predict")
+        try:
+            predictions = list(pool.map(predict, range(len(records))))
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)  # Ctrl-C must not wait for the server
+    _warn(name, predictions, probabilities=options.probabilities)
+    result = pd.DataFrame(map(_flatten, predictions), index=frame.index)
+    last = [one for one in ("fallback", "revision", "request_id") if one in result]
+    return result[[*(one for one in result if one not in last), *last]]
+
+
+@contextmanager
+def _open_router(target: Target, name: str) -> Iterator[str]:
+    if target.is_cluster:
+        from sluice.services.serving.gateway import open_gateway  # noqa: PLC0415 - slow to import
+
+        with open_gateway(target, name) as router:
+            yield router.url
+        return
+    try:
+        url = find_router(target.home)
+    except ExternalError as error:
+        raise UnavailableError(
+            f"{target.home}: Sluice is not running; start it with `Client.up` or `Client.deploy`,"
+            " or use `Client(namespace=...)` for a cluster",
+            code=error.code,
+        ) from None
+    yield url
+
+
+def _recall_inputs(target: Target, name: str, frame: pd.DataFrame) -> Mapping[str, str]:
+    """Return the inputs that a recent call read, if the frame has all of them."""
+    expires, inputs = _recent_inputs.get((target, name), (0.0, {}))
+    return inputs if time.monotonic() < expires and set(inputs) <= set(frame.columns) else {}
+
+
+@contextmanager
+def _forget_inputs_on_error(target: Target, name: str) -> Iterator[None]:
+    try:
+        yield
+    except InvalidInputError:  # the model's inputs may have changed
+        _recent_inputs.pop((target, name), None)
+        raise
+
+
+def _read_inputs(model: Predictor, patience: float) -> Mapping[str, str]:
+    """Return the datatype of each input. Wait up to `patience` seconds for a starting server."""
+    deadline = time.monotonic() + patience
+    while True:
+        try:
+            return model.metadata().inputs
+        except UnavailableError as error:
+            if error.code != "Unavailable" or time.monotonic() >= deadline:
+                raise
+        time.sleep(_POLL_SECONDS)
+
+
+def _read_keys(frame: pd.DataFrame, column: str | None, argument: str) -> list[str | None]:
+    if column is None:
+        return [None] * len(frame)
+    if column not in frame:
+        raise InvalidInputError(
+            f"`{argument}` is {column!r}, but the table has no such column; use one of"
+            f" {', '.join(frame.columns)}",
+            code="UnknownColumn",
+        )
+    keys: list[str | None] = to_text(_to_arrow(frame[column])).to_pylist()
+    return keys
+
+
+def _build_records(
+    frame: pd.DataFrame, datatypes: Mapping[str, str], markers: Sequence[str] | None
+) -> list[dict[str, Any]]:
+    """Convert the inputs to the model's types. Other columns are kept for a candidate."""
+    others = [name for name in frame.columns if name not in datatypes]
+    if missing := [name for name in datatypes if name not in frame]:
+        similar = (found for name in missing for found in get_close_matches(name, others, n=1))
+        advice = f"rename {misspelt}" if (misspelt := ", ".join(map(repr, similar))) else "add it"
+        raise InvalidInputError(
+            f"the table has no column {', '.join(map(repr, missing))}, which the model needs;"
+            f" {advice}",
+            code="MissingField",
+        )
+    columns = {
+        name: _convert(frame[name], datatype, markers) for name, datatype in datatypes.items()
+    }
+    for name in others:
+        with suppress(InvalidInputError):  # no model has an input of this kind, such as a list
+            columns[name] = [to_json_value(cell) for cell in frame[name]]
+    return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+
+
+def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | None) -> list[Any]:
+    """Parse cells as training does, so that `"29.85"` is a number and `"Yes"` a Boolean."""
+    cells, wanted = _to_arrow(column), _PARSED_TYPES.get(datatype)
+    words = MISSING_WORDS if markers is None else markers
+    values: list[Any]
+    if wanted is not None:
+        cells, where = clean_text(cells, words), f"column {column.name!r}"
+        try:
+            found = convert_column(cells, wanted, where)
+        except ContractError:  # no cell is valid, but the advice for a file does not apply
+            found = convert_column(cells, wanted, where, SettledFormat())
+        for key, cell in zip(column.index, found.unreadable.to_pylist(), strict=True):
+            if cell is not None:
+                raise InvalidInputError(
+                    f"row {key}: {column.name}: {cell!r} is not of type {wanted}; correct the cell",
+                    code="TypeMismatch",
+                )
+        values = found.values.to_pylist()  # noqa: PD011 - not a pandas object
+    elif datatype == "BYTES" and not pa.types.is_timestamp(cells.type):
+        texts = clean_text(to_text(cells), ())
+        values = clean_text(texts, words).to_pylist()
+        if markers is None and (seen := sorted(set(texts.to_pylist()) & set(words))):
+            # The server does not report whether the model's project has other markers.
+            warn(
+                f"{column.name}: {seen[0]!r} was sent as a missing value, as in training by"
+                " default; if the model's project sets `missing`, pass the same list as `missing`"
+            )
+    else:
+        values = column.tolist()
+    return values
+
+
+def _to_arrow(column: "pd.Series[Any]") -> pa.ChunkedArray:
+    try:
+        cells = pa.table({"cells": column})["cells"]
+    except (pa.ArrowException, OverflowError):  # mixed types, as in a spreadsheet
+        cells = pa.table({"cells": column.map(str, na_action="ignore")})["cells"]
+    if pa.types.is_nested(cells.type):
+        raise InvalidInputError(
+            f"the column {column.name!r} contains lists or dicts; use one value in each cell",
+            code="UnsupportedColumnType",
+        )
+    is_text = pa.types.is_large_string(cells.type) or pa.types.is_null(cells.type)
+    return cells.cast(pa.string()) if is_text else cells
+
+
+def _warn(name: str, predictions: Sequence[Prediction], *, probabilities: bool) -> None:
+    found = (find_problems(name, one, probabilities=probabilities) for one in predictions)
+    for problem in dict.fromkeys(text for some in found for text in some):
+        warn(problem)
+    if count := sum(bool(one.fallback) for one in predictions):
+        warn(
+            f"{name} failed for {count:,} of {len(predictions):,} rows, and a fallback responded;"
+            " those rows have no `request_id`, because they cannot be labelled"
+        )
+
+
+def _flatten(one: Prediction) -> dict[str, Any]:
+    outputs = dict(one.outputs)
+    shares = outputs.pop(PROBABILITIES, {})
+    source = {"fallback": one.fallback} if one.fallback else {}
+    return {
+        **outputs,
+        **{PROBABILITY_PREFIX + name: share for name, share in shares.items()},
+        **source,
+        "revision": one.revision,
+        "request_id": None if one.fallback else one.request_id,
+    }

@@ -1,0 +1,1 @@
+"""Converts tables to and from DataFrames."""
