@@ -24,8 +24,8 @@ pytest_plugins = [
     "support.messages",
     "support.network.plugin",
     "support.seeded_properties",
+    "support.selection.plugin",
     "support.staggered_collection",
-    "support.suites.plugin",
     "support.tiers",
     "support.timing",
 ]

@@ -1,4 +1,4 @@
-# Publishes the images and the chart to GitHub's registry, and attaches the chart and the wheel to a release.
+# Runs all tests, publishes the images and the chart to GitHub's registry, and attaches the chart and the wheel to a release.
 name: Release
 
 on:
@@ -6,13 +6,19 @@ on:
     tags: ["v*"]
 
 permissions:
-  contents: write
-  packages: write
+  contents: read
 
 concurrency: release
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yaml
+
   release:
+    needs: test
+    permissions:
+      contents: write
+      packages: write
     runs-on: ubuntu-24.04 # has Docker, Helm and Python 3.12
     timeout-minutes: 45
     env:

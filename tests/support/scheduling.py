@@ -29,7 +29,7 @@ class FileScheduling(LoadScopeScheduling):
 
     def _assign_work_unit(self, node: WorkerController) -> None:
         # the folders take longest, so they start first and no worker is left alone at the end
-        for folder in SHARED_FOLDERS:
+        for folder in () if self.config.option.variants else SHARED_FOLDERS:  # CI orders variants
             if folder in self.workqueue:
                 self.workqueue.move_to_end(folder, last=False)
         super()._assign_work_unit(node)

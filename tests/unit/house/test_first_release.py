@@ -32,6 +32,7 @@ HARMLESS = {
     ".spec.model.replicas: default is None": "one, unless an autoscaler says more",
     r".spec.gates[].margin: pattern is ^[0-9]{1,9}(\.[0-9]{1,6})?$": "it took 5 digits before",
     r".settings.ledger: pattern is ^([^{}\s]|\{\{.*\}\}|\{namespace\})*$": "one more alternative",
+    r".split.gap: pattern is ^(\d+(\.\d+)?(ms|[smhdw]))+$": "also fractions and milliseconds",
     r".database.name: pattern is ^\w[\w.-]{0,62}$": "more characters",
     r".database.user: pattern is ^\w[\w.@-]{0,127}$": "more characters",
     **{

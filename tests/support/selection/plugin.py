@@ -1,0 +1,62 @@
+"""Omit or select the variants, and append the outcome of each test to `$TEST_RESULTS`."""
+
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+from support.selection.catalog import Catalog, find_path
+
+LATE = "the run has no time left for this variant"
+# removed from the environment, so that neither xdist workers nor nested test runs write to it
+_RESULTS = os.environ.pop("TEST_RESULTS", "")
+_CATALOG = pytest.StashKey[Catalog]()
+_OMITTED = pytest.StashKey[bool]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--no-variants", action="store_true", help="omit tests/variants.toml")
+    parser.addoption("--variants", metavar="'PATTERN...'", help="run only these, in this order")
+    parser.addoption("--until", type=float, help="start no variant after this Unix time")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if not (config.option.variants or config.option.no_variants):
+        return
+    catalog = config.stash[_CATALOG] = Catalog.read(config.rootpath)
+    if wanted := (config.option.variants or "").split():
+        if unknown := [one for one in wanted if one not in catalog.seconds]:
+            raise pytest.UsageError(f"{unknown[0]} is not in tests/variants.toml")
+        config.args = [str(config.rootpath / find_path(one)) for one in wanted]
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if catalog := config.stash.get(_CATALOG, None):
+        wanted = (config.option.variants or "").split() or [None]
+        variants = {item: catalog.find_variant(item.nodeid) for item in items}
+        omitted = [item for item in items if variants[item] not in wanted]
+        config.hook.pytest_deselected(items=omitted)
+        config.stash[_OMITTED] = bool(omitted)
+        items[:] = [item for one in wanted for item in items if variants[item] == one]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    option = item.config.option
+    if option.variants and option.until and time.time() > option.until:
+        pytest.skip(LATE)
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    if _RESULTS and (report.when == "call" or not report.passed):
+        outcome = "late" if report.skipped and LATE in str(report.longrepr) else report.outcome
+        with Path(_RESULTS).open("a", encoding="utf-8") as results:
+            results.write(f"{outcome} {report.nodeid}\n")
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    is_empty = session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED
+    if is_empty and session.config.option.no_variants and session.config.stash.get(_OMITTED, False):
+        session.exitstatus = pytest.ExitCode.OK

@@ -1,0 +1,178 @@
+"""CI runs every guarantee, chooses the variants itself, and reports what it omitted."""
+
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+from support.house import ROOT, files
+from support.selection.catalog import Catalog, find_path
+from support.selection.dependencies import Dependencies
+from support.selection.plan import choose, find_base, git, list_changes
+from support.selection.results import list_omitted, list_unproven, read_outcomes
+
+CATALOG = Catalog.read(ROOT)
+NAMES = [path.relative_to(ROOT).as_posix() for path in files()]
+PROJECT = {
+    "a/src/sluice_a/__init__.py": "",
+    "a/src/sluice_a/near.py": "def f():\n    from sluice_a import far",
+    "a/src/sluice_a/far.py": "COMMAND = ['python', '-m', 'sluice_a.worker']",
+    "a/src/sluice_a/worker/__main__.py": "",
+    "a/src/sluice_a/unused.py": "",
+    "a/src/sluice_a/templates/page.html": "",
+    "chart/values.yaml": "",
+    "tests/conftest.py": "",
+    "tests/__snapshots__/test_a.ambr": "",
+    "tests/test_a.py": 'import sluice_a.near\nPAGE = ROOT / "guides" / "a.md"',
+    "guides/a.md": "",
+}
+SECONDS = {"a": 10, "b": 10, "c": 10, "d": 10, "long": 35}
+TOY = {
+    "tests/guarantees.toml": '"It is safe" = ["tests/test_a.py::test_safe"]',
+    "tests/variants.toml": '[seconds]\n"tests/test_a.py" = 1\n"tests/test_b.py*[x]" = 1\n[needs]',
+    "tests/test_a.py": "def test_safe(): pass\ndef test_other(): pass",
+    "tests/test_b.py": "import pytest\n@pytest.mark.parametrize('a', 'xy')\ndef test_b(a): pass",
+    "pytest.ini": "",
+}
+
+
+def write(root, texts):
+    for name, text in texts.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def test_every_pattern_names_an_existing_test():
+    for pattern in (
+        *CATALOG.seconds,
+        *(one for all_ in CATALOG.guarantees.values() for one in all_),
+    ):
+        assert (ROOT / find_path(pattern)).exists(), pattern
+        if function := re.search(r"::(\w+)", pattern):
+            assert f"def {function[1]}" in (ROOT / find_path(pattern)).read_text(), pattern
+
+
+def test_every_declared_need_exists():
+    for file, needs in CATALOG.needs.items():
+        assert file in NAMES
+        assert [one for one in needs if not any(name.startswith(one) for name in NAMES)] == []
+
+
+@pytest.mark.parametrize(
+    ("changed", "steps"),
+    [
+        ("tests/test_a.py", 0),
+        ("tests/conftest.py", 1),
+        ("tests/__snapshots__/test_a.ambr", 1),
+        ("guides/a.md", 1),
+        ("a/src/sluice_a/near.py", 1),
+        ("a/src/sluice_a/far.py", 2),
+        ("a/src/sluice_a/templates/page.html", 2),
+        ("chart/values.yaml", 2),
+        ("a/src/sluice_a/worker/__main__.py", 3),
+        ("a/src/sluice_a/unused.py", None),
+    ],
+)
+def test_a_test_depends_on_what_it_imports_starts_or_declares(tmp_path, changed, steps):
+    write(tmp_path, PROJECT)
+    graph = Dependencies(tmp_path, PROJECT, {"tests/conftest.py": ["chart/"]})
+    assert graph.measure("tests/test_a.py", {changed}) == steps
+
+
+@pytest.fixture(scope="module")
+def graph():
+    return Dependencies(ROOT, NAMES, CATALOG.needs)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changed", "variants"),
+    [
+        ("tests/conftest.py", ""),
+        ("uv.lock", ""),
+        ("tests/support/eventually.py", "apiserver|spark|streams"),
+        ("packages/sdk/src/sluice/services/deploy/task.py", "orchestrators"),
+        ("packages/package/src/sluice_package/predictor.py", "spark|streams"),
+        ("helm/operator/values.yaml", "charts/"),
+        ("manifests/crd/modeldeployments.yaml", "test_crd_"),
+        ("packages/serving-v1/Dockerfile", "test_images"),
+    ],
+)
+def test_a_change_selects_the_variants_that_it_can_break(graph, changed, variants):
+    assert changed in NAMES
+    paths = [find_path(one) for one in CATALOG.seconds if re.search(variants, one)]
+    assert paths
+    assert [path for path in paths if graph.measure(path, {changed}) is None] == []
+
+
+@pytest.mark.slow
+def test_a_change_to_the_changelog_selects_nothing(graph):
+    assert {graph.measure(find_path(one), {"CHANGELOG.md"}) for one in CATALOG.seconds} == {None}
+
+
+def test_the_nearest_variants_run_first_and_the_budget_holds():
+    for seed in map(str, range(50)):
+        chosen = choose(SECONDS, {"b": 3, "d": 1}, seed, 55)
+        assert sum(SECONDS[one] for one in chosen) in range(40, 56)
+        assert {"b", "d"} <= set(chosen[:3])
+        assert chosen[0] == "b" or chosen.index("d") < chosen.index("b")
+
+
+def test_affected_variants_do_not_starve_the_others():
+    runs = (choose(SECONDS, dict.fromkeys("abcd", 0), str(seed), 40) for seed in range(50))
+    assert {one for chosen in runs for one in chosen} == SECONDS.keys()
+
+
+def test_changes_are_those_of_the_branch_or_else_of_the_last_day(tmp_path, monkeypatch):
+    git(tmp_path, "init", "--quiet")
+    for name, time in (("old", "01T00"), ("morning", "03T09"), ("noon", "03T12")):
+        monkeypatch.setenv("GIT_COMMITTER_DATE", f"2026-01-{time}:00:00Z")
+        write(tmp_path, {name: ""})
+        git(tmp_path, "add", name)
+        git(tmp_path, "-c", "user.name=a", "-c", "user.email=a@a.example", "commit", "-m", name)
+    write(tmp_path, {"new file": ""})
+    assert list_changes(tmp_path, find_base(tmp_path)) == {"morning", "noon", "new file"}
+    git(tmp_path, "update-ref", "refs/remotes/origin/main", "HEAD~")
+    assert list_changes(tmp_path, find_base(tmp_path)) == {"noon", "new file"}
+    assert list_changes(tmp_path, "") == {"old", "morning", "noon", "new file"}
+
+
+def run_toy(root, *runs):
+    """Run pytest with each list of options, and return the report's lines."""
+    write(root, TOY)
+    variables = {"PYTHONPATH": str(ROOT / "tests"), "TEST_RESULTS": str(root / "results")}
+    variables |= {"PYTEST_ADDOPTS": "", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    for options in runs:
+        command = [sys.executable, "-m", "pytest", "-p", "support.selection.plugin", *options]
+        subprocess.run(command, cwd=root, env=os.environ | variables, check=True)
+    catalog, outcomes = Catalog.read(root), read_outcomes(root / "results")
+    return [
+        *list_unproven(catalog, outcomes),
+        *list_omitted(catalog, outcomes, ["tests/test_a.py"]),
+    ]
+
+
+def test_a_guarantee_runs_although_its_variant_is_omitted(tmp_path):
+    omitted = ["omitted, affected: tests/test_a.py", "omitted: tests/test_b.py*[x]"]
+    assert run_toy(tmp_path, ["--no-variants"]) == omitted
+    ran = {"tests/test_a.py::test_safe", "tests/test_b.py::test_b[y]"}
+    assert read_outcomes(tmp_path / "results").keys() == ran
+
+
+def test_a_variant_counts_only_if_it_ran_in_time(tmp_path):
+    late = ["--variants", "tests/test_b.py*[x]", "--until", "1"]
+    report = run_toy(tmp_path, ["--no-variants"], ["--variants", "tests/test_a.py"], late)
+    assert report == ["omitted: tests/test_b.py*[x]"]
+
+
+def test_a_deselected_guarantee_is_not_proven(tmp_path):
+    report = run_toy(tmp_path, ["-k", "not safe"])
+    assert report == ["NOT PROVEN: It is safe: tests/test_a.py::test_safe did not run"]
+
+
+@pytest.mark.parametrize("outcome", ["failed", "skipped"])
+def test_one_case_that_does_not_pass_disproves_a_guarantee(outcome):
+    catalog = Catalog(guarantees={"Safe": ["a.py::test_a"]}, seconds={}, needs={})
+    outcomes = {"a.py::test_a[1]": "passed", "a.py::test_a[2]": outcome}
+    assert list(list_unproven(catalog, outcomes)) == [f"NOT PROVEN: Safe: a.py::test_a {outcome}"]
