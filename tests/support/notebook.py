@@ -42,7 +42,8 @@ def run_notebook(python: Path | str, folder: Path) -> dict[str, nbformat.Noteboo
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     read = "attempts, status = rollout.history(), rollout.status()\n"
     notebook.cells.insert(-1, nbformat.v4.new_code_cell(read + _CHECKS, id="checks"))
-    port = f"from sluice.services.local import control; control.DEFAULT_PORT = {free_ports(1)[0]}"
+    port = "from sluice.services.installation.local import control\n"
+    port += f"control.DEFAULT_PORT = {free_ports(1)[0]}"
     notebook.cells.insert(0, nbformat.v4.new_code_cell(port, id="port"))
     specs = _OneKernel()
     specs.python = str(python)

@@ -24,13 +24,22 @@ class PreloadedRunner(ModuleRunner):
         self._python = step_python()
 
     def start(
-        self, command: Sequence[str], output: int, variables: Mapping[str, str] | None = None
+        self,
+        command: Sequence[str],
+        output: int,
+        variables: Mapping[str, str] | None = None,
+        late_variables: Mapping[str, str] | None = None,
     ) -> Process:
         if command[0] == registry.__name__:
             shutil.copyfile(_create_empty_registry(), registry.sqlite_file(command[1]))
         return subprocess.Popen(
             [*self._python, "-m", *command],
-            env={**os.environ, "_KFP_RUNTIME": "true", **(variables or {})},
+            env={
+                **os.environ,
+                "_KFP_RUNTIME": "true",
+                **(late_variables or {}),
+                **(variables or {}),
+            },
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,

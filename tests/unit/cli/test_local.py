@@ -2,7 +2,7 @@
 
 import pytest
 from sluice.services.installation import home as opened
-from sluice.services.local import control as local
+from sluice.services.installation.local import control as local
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.installation.local.retention import set_retention
 from sluice.services.installation.target import Target
-from sluice.services.local.retention import set_retention
 from sluice.services.policy.plan_forecast import find_cluster_retention
 from sluice_core.api.v1alpha1 import Spec
 from sluice_package.seal import seal

@@ -10,8 +10,8 @@ from sluice.errors import InvalidInputError
 from sluice.services.approvals.attestations import open_stored
 from sluice.services.features.inventory import ModelReader, Scope
 from sluice.services.installation.access import Access
-from sluice.services.installation.cluster.installation import connect
 from sluice.services.installation.cluster.pod_sessions import PodSessions
+from sluice.services.installation.cluster.services import connect
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.namespace_finder import (
     MAX_RECHECKS,

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
+from sluice.services.installation.local.control import find_workspace
 from sluice.services.installation.target import Target
-from sluice.services.local.control import find_workspace
 from sluice.services.rollout_page import journal
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import build_record, explain_moment

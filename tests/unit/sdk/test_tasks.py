@@ -110,7 +110,7 @@ def test_a_timeout_and_a_stopped_installation_can_be_retried(laptop, runner, mon
     monkeypatch.setattr(rollout_task, "_REPORT_SECONDS", 0.01)
     rollout = runner.deploy(GOOD, name=NAME)
     assert not fail("RolloutTimeout", runner.wait, rollout, timeout=0.05).is_final
-    monkeypatch.setattr("sluice.services.rollouts.waiting.is_running", lambda _: False)
+    monkeypatch.setattr("sluice.services.installation.local.control.is_running", lambda _: False)
     assert not fail("NotRunning", runner.check, rollout).is_final
 
 

@@ -140,21 +140,21 @@ class Deployments(ClientBase):
             manifest: The path of a YAML file, one object as a dict, or a list of objects.
         """
         from sluice.services.approvals.attach import attach_to_deployments
-        from sluice.services.local import control as local
+        from sluice.services.installation.choice import choose_installation
+        from sluice.services.installation.local import control as local
         from sluice.services.messages.notices import inform
         from sluice.services.rollouts.waiting import find_desired
 
         (wanted, file), target = _load(manifest), self._target
-        if target.is_cluster:
-            from sluice.services.installation.cluster.apply import apply_documents
-
-            target = apply_documents(wanted, str(file or "manifest"), target, inform)
-        elif wanted.deployments:
+        installation, base = choose_installation(target), file.parent if file else Path.cwd()
+        if wanted.deployments and not target.is_cluster:
             local.check_workspace(target.home, self._workspace)
-            local.apply_documents(wanted, target.home, file.parent if file else Path.cwd())
-            local.ensure_running(target.home, self._workspace)
-        else:
-            local.apply_documents(wanted, target.home, Path.cwd())
+        announce = inform if target.is_cluster else lambda _: None
+        target = installation.apply(
+            wanted, source=str(file or "manifest"), base=base, on_applied=announce
+        )
+        if wanted.deployments:
+            installation.ensure_running(self._workspace)
         names = (one.metadata.name for one in wanted.deployments)
         attach_to_deployments(target, names, self._workspace)
         return [
@@ -208,17 +208,13 @@ class Deployments(ClientBase):
             name: The name of a deployment, or `KIND/NAME`, such as `gatetemplate/house`.
             timeout: The limit for the wait in seconds, or None for no limit.
         """
-        from sluice.services.installation.cluster import apply as cluster
+        from sluice.services.installation.choice import choose_installation
         from sluice.services.installation.object_names import parse_object_name
-        from sluice.services.local import control as local
         from sluice.services.rollouts.waiting import wait_for_deletion
 
         require_text(name, "name")
         check_timeout(timeout)
-        if self._target.is_cluster:
-            cluster.delete_object(name, self._target)
-        else:
-            local.delete_object(name, self._target.home)
+        choose_installation(self._target).delete(name)
         kind, plain = parse_object_name(name)
         if kind is None:
             wait_for_deletion(self._target, plain, timeout)
@@ -259,7 +255,7 @@ class Deployments(ClientBase):
                 address, every deployment needs `spec.access`.
             metrics_port: A port for the monitor's Prometheus metrics, on 127.0.0.1.
         """
-        from sluice.services.local import control as local
+        from sluice.services.installation.local import control as local
 
         self._require_local("up")
         for name, value in {"port": port, "metrics_port": metrics_port}.items():
@@ -277,7 +273,7 @@ class Deployments(ClientBase):
     @public
     def down(self) -> None:
         """Stop local mode, if it is running. Deployments and evidence are kept on disk."""
-        from sluice.services.local.control import stop
+        from sluice.services.installation.local.control import stop
 
         self._require_local("down")
         stop(self._target.home)

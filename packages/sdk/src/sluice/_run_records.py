@@ -17,6 +17,7 @@ from sluice_package.objective import (
 from sluice_package.package import ModelPackage
 
 from sluice._run import Check, Run
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
@@ -29,7 +30,7 @@ _PARAMETER: Final = "estimator.parameters."
 def list_runs(target: Target, workspace: Path, name: str | None) -> pd.DataFrame:
     """Return one row for each run, newest first."""
     runs: list[TrainingRun] = []
-    if target.is_cluster or (workspace / "mlflow.db").exists():
+    if choose_installation(target).has_registry(workspace):
         with open_registry(target, workspace, None, store=False) as registry:
             runs = read_runs(registry.connect())
     rows = [_to_row(run) for run in runs if name in {None, run.model}]

@@ -36,7 +36,7 @@ class Storage(ClientBase):
     @public
     def get_retention(self) -> int | None:
         """Return the days for which the local ledger keeps predictions, or None for no limit."""
-        from sluice.services.local.retention import get_retention
+        from sluice.services.installation.local.retention import get_retention
 
         return get_retention(self._target)
 
@@ -47,6 +47,6 @@ class Storage(ClientBase):
         Raises:
             InvalidInputError: The period is invalid, or shorter than a GovernancePolicy requires.
         """
-        from sluice.services.local.retention import set_retention
+        from sluice.services.installation.local.retention import set_retention
 
         set_retention(self._target, days)

@@ -18,6 +18,7 @@ from sluice._training_draft import draft_request
 from sluice._training_request import PROJECT_FILE, TrainingRequest
 from sluice.errors import NotFoundError
 from sluice.services.idempotency import KEY_TAG
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
@@ -51,7 +52,7 @@ def _train_once(
     if not request.key:
         return train(prepared)
     name = prepared.project.registered_name
-    if target.is_cluster or (workspace / "mlflow.db").exists():
+    if choose_installation(target).has_registry(workspace):
         with open_registry(target, workspace, None, store=False) as registry:
             query = f"name='{name}' and tag.`{KEY_TAG}` = '{request.key}'"
             known = registry.connect().search_model_versions(query)

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from sluice.services.local.control import apply_file
+from sluice.services.installation.local.apply import apply_file
 from sluice_core.errors import SpecError
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.controller.recorder import build_owner_reference

@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 
 import psutil
 import pytest
-from sluice.services.local import control as local
+from sluice.services.installation.local import control as local
 from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
 from support.eventually import eventually

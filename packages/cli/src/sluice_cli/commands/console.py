@@ -48,7 +48,7 @@ def console(
     """
     import webbrowser
 
-    from sluice.services.local.control import check_workspace
+    from sluice.services.installation.local.control import check_workspace
     from sluice_console.server import serve_console, tune_process
 
     from sluice_cli.output import print_json, print_progress

@@ -48,7 +48,7 @@ def up(
 
         serve(home, port, workspace, metrics_port, host)
         return
-    from sluice.services.local.control import start
+    from sluice.services.installation.local.control import start
 
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
@@ -56,7 +56,7 @@ def up(
 
 def down(home: HomeOption = HOME) -> None:
     """Stop everything that `sluice up` started. Rollout state and evidence are kept on disk."""
-    from sluice.services.local.control import stop
+    from sluice.services.installation.local.control import stop
 
     _print("Sluice has stopped" if stop(home) else f"{home}: Sluice is not running")
 
@@ -83,11 +83,12 @@ def apply(
             _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
         return
     from sluice.services.installation.home import report_new_home
+    from sluice.services.installation.local import control as local
+    from sluice.services.installation.local.apply import apply_file as apply_locally
     from sluice.services.installation.object_names import DEPLOYMENT
-    from sluice.services.local import control as local
 
     with report_new_home(target):
-        names = local.apply_file(file, target.home)
+        names = apply_locally(file, target.home)
         for name in names:
             _print(f"{name} applied")
         deployments = [one.partition("/")[2] for one in names if one.startswith(DEPLOYMENT)]
@@ -104,14 +105,9 @@ def delete(
     ],
 ) -> None:
     """Delete a ModelDeployment (its routes first, then its servers) or another applied object."""
-    if target.is_cluster:
-        from sluice.services.installation.cluster import apply as cluster
+    from sluice.services.installation.choice import choose_installation
 
-        _print(cluster.delete_object(name, target))
-        return
-    from sluice.services.local.control import delete_object
-
-    _print(delete_object(name, target.home))
+    _print(choose_installation(target).delete(name))
 
 
 def _print(text: str, style: str | None = None) -> None:

@@ -70,7 +70,7 @@ def retention(
 
     `sluice up` deletes older records every hour, and `sluice gc` deletes them at once.
     """
-    from sluice.services.local.retention import get_retention, set_retention
+    from sluice.services.installation.local.retention import get_retention, set_retention
     from sluice.services.messages.text import format_count
 
     from sluice_cli.output import print_json, print_text

@@ -12,8 +12,8 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_alias
 
 from sluice.services.installation.governance_objects import create_record, list_policies
+from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
-from sluice.services.local.control import find_endpoint
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts

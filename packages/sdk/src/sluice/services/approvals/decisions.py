@@ -11,7 +11,6 @@ from sluice_core.api.approval import MAX_OVERRIDE, ApprovalDecision, ApprovalRol
 from sluice_core.api.load import parse_governance
 from sluice_core.errors import SpecError
 from sluice_core.governance.approvals import REFUSALS
-from sluice_core.user import find_user
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_APPROVAL, Object
 
@@ -24,10 +23,10 @@ from sluice.services.approvals.requests import (
     read_subject,
 )
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import create_record
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.durations import parse_option
-from sluice.services.rollouts.status import open_cluster
 
 _MAX_REASON: Final = 2048
 
@@ -86,11 +85,9 @@ def parse_intent(
 
 
 def _identify(target: Target, by: str | None) -> str:
-    if target.is_cluster:
-        return open_cluster(target)[0].whoami()
     if by is not None and not str(by).strip():
         raise SpecError("--as is empty; specify a name, or omit it", code="InvalidValue")
-    return find_user() if by is None else str(by).strip()
+    return choose_installation(target).find_user() if by is None else str(by).strip()
 
 
 def _parse_lifetime(expires: str | timedelta | None, *, is_override: bool) -> timedelta | None:

@@ -12,8 +12,8 @@ from sluice_operator.registry.uri import parse_version
 
 from sluice.errors import InvalidInputError, UnavailableError
 from sluice.services.approvals.attach import build_from_package
+from sluice.services.installation.local.control import find_endpoint, find_workspace
 from sluice.services.installation.target import Target
-from sluice.services.local.control import find_endpoint, find_workspace
 from sluice.services.rollouts.waiting import Model
 
 WAIT_SECONDS: Final = 1.0

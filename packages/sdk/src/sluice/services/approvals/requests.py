@@ -39,11 +39,9 @@ from sluice_operator.rollout.objective import choose_objective
 from sluice.services.approvals.attach import fetch_attestations, submit
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
-from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import list_policies
-from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.local.control import is_running
 from sluice.services.messages.notices import warn
 from sluice.services.policy.plan import format_step_end
 from sluice.services.rollouts.actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
@@ -78,7 +76,7 @@ class Namespace:
     @property
     def has_controller(self) -> bool:
         """Whether a controller can be expected to update the status."""
-        return self.target.is_cluster or is_running(self.target.home)
+        return choose_installation(self.target).is_running()
 
     def wait_until(self, name: str, holds: Callable[[Object], bool]) -> Object:
         """Return a deployment as soon as a condition holds, or after a few seconds."""
@@ -116,9 +114,7 @@ class Namespace:
 
     def resolve_spec(self, body: Object) -> Spec:
         """Return the spec with its templates and defaults."""
-        place = (
-            ClusterObjects(self.target) if self.target.is_cluster else open_home(self.target.home)
-        )
+        place = choose_installation(self.target).open_objects()
         return place.in_force(parse(document_of(body)).spec, {})
 
 

@@ -96,7 +96,7 @@ def load_kept_checkpoints(target: Target) -> dict[str, list[Checkpoint]]:
         for missing in (one for one in files[1:] if not one.exists()):
             warn(f"{missing}, which {COPY_VARIABLE} names, does not exist")
         return {str(one): read_checkpoints(one) for one in files if one.exists()}
-    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
     with connect(target) as installation:
         name = installation.find_checkpoint_map()

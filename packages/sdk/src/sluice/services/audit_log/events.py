@@ -19,6 +19,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import open_ledger
 from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
@@ -77,11 +78,8 @@ def forward_training(target: Target, workspace: Path, digest: str) -> None:
 
 def find_actor(target: Target) -> str:
     """Return the user's name in a cluster, or else on this machine."""
-    if target.is_cluster:
-        from sluice.services.installation.cluster.installation import log_in  # noqa: PLC0415 - slow to import
-
-        with suppress(SluiceError):
-            return log_in(target)[0].whoami()
+    with suppress(SluiceError):
+        return choose_installation(target).find_user()
     return find_user()
 
 
@@ -134,7 +132,7 @@ def _deliver(
     target: Target, role: str, folder: EventFolder, new: Sequence[AuditEvent] = ()
 ) -> bool:
     """Append a folder's events and new ones. Return False if they must wait."""
-    if not (target.is_cluster or (target.home / "ledger.db").exists()):
+    if not choose_installation(target).has_ledger():
         return False  # `sluice up` creates the ledger and delivers them
     try:
         with open_named_ledger(target, None, role) as ledger:
@@ -157,7 +155,7 @@ def _locate_pending(target: Target, role: str) -> tuple[EventFolder, str]:
     """Return the folder of the undelivered events that need a token, and their namespace."""
     if not target.is_cluster:
         return EventFolder(target.home / PENDING_AUDIT), NAMESPACE
-    from sluice.services.installation.cluster.installation import log_in  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import log_in  # noqa: PLC0415 - slow to import
 
     api, namespace, _ = log_in(target)
     name = derive_event_id(api.host, namespace, role)

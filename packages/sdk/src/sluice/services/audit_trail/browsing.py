@@ -17,8 +17,8 @@ from sluice.services.audit_trail.questions import EntryFilter, build_query
 from sluice.services.audit_trail.results import AuditGap
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.installation.access import Right
+from sluice.services.installation.local.control import find_workspace
 from sluice.services.installation.target import Target
-from sluice.services.local.control import find_workspace
 
 READ_AUDIT_LOG: Final = Right(
     verb="get", kind=MODEL_DEPLOYMENT, subresource="audit", role="sluice-auditor"

@@ -33,7 +33,7 @@ from sluice.services.audit_trail.trail import (
     has_stable,
     open_trail,
 )
-from sluice.services.local.control import is_running
+from sluice.services.installation.choice import choose_installation
 from sluice.services.messages.notices import warn
 
 _DIGEST = re.compile(r"(?:sha256:)?([0-9a-f]{8,64})")
@@ -65,7 +65,7 @@ def list_inventory(source: AuditSource) -> ServingHistory:
             if key in trail.live and (key in behind or not found):
                 found = [_describe_live(history, trail.live[key], now)]
             rows += found
-    if rows and not (source.url or source.target.is_cluster or is_running(source.target.home)):
+    if rows and not (source.url or choose_installation(source.target).is_running()):
         warn("Sluice is not running, so these models do not serve requests until `sluice up`")
     return ServingHistory(since=now, until=now, deployments=tuple(rows), gaps=tuple(gaps))
 

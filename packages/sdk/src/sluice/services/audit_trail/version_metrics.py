@@ -10,9 +10,9 @@ from sluice_operator.registry.interface import NOT_FOUND_CODES
 from sluice_operator.registry.uri import parse_version
 
 from sluice.services.audit_trail.releases import Releases, Version
+from sluice.services.installation.local.control import find_workspace
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.local.control import find_workspace
 
 MAX_VERSIONS: Final = 20
 _PREFERRED: Final = ("roc_auc", "accuracy", "mean_absolute_error")

@@ -24,8 +24,8 @@ from sluice.services.demo.workspace import (
     reserve_folder,
     reserve_folder_and_port,
 )
+from sluice.services.installation.local.control import child_server
 from sluice.services.installation.target import Target
-from sluice.services.local.control import child_server
 
 
 def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
@@ -68,7 +68,7 @@ def run_cluster_demo(
         ExternalError: A rollout did not have the outcome that demo.yaml specifies.
     """
     from sluice.services.demo.cluster import ClusterDemo  # noqa: PLC0415 - slow to import
-    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
     scenario, began = DemoScenario.load(project / "demo.yaml"), time.time()
     with connect(target) as installation, reserve_folder(out), display.show_console(target):

@@ -25,12 +25,11 @@ from sluice_package.package import ModelPackage
 
 from sluice.services.approvals.attach import attach_to_deployments, is_governed
 from sluice.services.audit_log.events import forward_training, submit_event
-from sluice.services.installation.cluster import apply as cluster
-from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.local import control as local
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry_access import Registry, open_registry
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.local import control as local
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import inform, warn
 from sluice.services.policy.deployment_file import (
@@ -128,8 +127,7 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         (_update if body else _create)(place, name, release, request)
     if release.must_pin:
         attach_to_deployments(target, [name], workspace)
-    if not target.is_cluster:
-        local.ensure_running(target.home, workspace)
+    choose_installation(target).ensure_running(workspace)
     return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
 
 
@@ -247,11 +245,9 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     digest = "" if parse_alias(release.uri) else release.model.digest
     spec = _merge_spec({**spec, "model": {}}, request.policy, Model(uri=release.uri, digest=digest))
     wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
-    if not target.is_cluster:
-        local.apply_documents(wanted, target.home, Path.cwd())
-        return
-    cluster.apply_documents(wanted, "policy", target, lambda one: inform(f"{one} created"))
-    if needs_token:
+    announce = (lambda one: inform(f"{one} created")) if target.is_cluster else lambda _: None
+    choose_installation(target).apply(wanted, source="policy", base=Path.cwd(), on_applied=announce)
+    if needs_token and target.is_cluster:
         hint = format_hint(target, "token", "create", name, "CLIENT")
         warn(f"{name} requires a token, because the cluster's gateway may require one; run {hint}")
 
@@ -273,12 +269,7 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
             metadata = metadata | {"annotations": {**metadata.get("annotations", {}), **added}}
         kept = {key: metadata.get(key) for key in ("name", "labels", "annotations")}
         wanted = _parse(kept, spec)
-        if target.is_cluster:
-            objects = ClusterObjects(target)
-            objects.in_force(wanted.deployments[0].spec, wanted.gates)  # checks its templates
-            objects.api.replace(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
-        else:
-            local.apply_documents(wanted, target.home, Path.cwd())
+        choose_installation(target).replace_spec(wanted, {"metadata": metadata, "spec": spec})
         if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
         _warn_about_kept_policy(name, wanted.deployments[0].spec, request)

@@ -15,8 +15,8 @@ from sluice_operator.registry.uri import format_version, parse_alias
 
 from sluice.errors import RolloutError, WaitTimeoutError
 from sluice.services.idempotency import digest_key
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
-from sluice.services.local import control as local
 from sluice.services.messages.notices import inform
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import (
@@ -59,8 +59,7 @@ def deploy_once(
     body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) or {}
     if known := _read_keys(body).get(key):
         inform(f"{name}: an earlier try has already deployed {hide_passwords(known['model'])}")
-        if not target.is_cluster:
-            local.ensure_running(target.home, workspace)
+        choose_installation(target).ensure_running(workspace)
         return DeployedModel(**known)
     writes: list[DeployedModel] = []
 

@@ -23,9 +23,9 @@ from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
+from sluice.services.installation.local.retention import expire_records
 from sluice.services.installation.model_registry import open_workspace
 from sluice.services.installation.target import Target
-from sluice.services.local.retention import expire_records
 
 _OPEN_LOGS: Final = ("controller.log", "envoy.log")
 _STARTING_SECONDS: Final = 3600

@@ -21,6 +21,7 @@ from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import Registry, open_registry
 
 _MAX_NAMED = 5
@@ -81,7 +82,7 @@ def list_subject_columns(erasure: Erasure) -> set[str]:
 
 
 def _has_registry(erasure: Erasure) -> bool:
-    return erasure.target.is_cluster or (erasure.workspace / "mlflow.db").exists()
+    return choose_installation(erasure.target).has_registry(erasure.workspace)
 
 
 def _search_datasets(registry: Registry, search: SubjectSearch, erasure: Erasure) -> _Datasets:

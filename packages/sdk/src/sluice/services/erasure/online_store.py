@@ -13,6 +13,7 @@ from sluice_package.subjects import spell_subject
 from sluice.services.erasure.ledger import open_erasure_ledger
 from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
 from sluice.services.features.store_access import open_optional_store
+from sluice.services.installation.choice import choose_installation
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 
 _Entities = Mapping[str, Collection[str]]
@@ -143,7 +144,7 @@ def _recall_keys(erasure: Erasure) -> set[str]:
     if not erasure.subjects:
         return set(erasure.erasures.entity_keys)
     names = set[str]()
-    if erasure.target.is_cluster or (erasure.workspace / "mlflow.db").exists():
+    if choose_installation(erasure.target).has_registry(erasure.workspace):
         from sluice.services.erasure.learners import list_subject_columns  # noqa: PLC0415 - slow
 
         names = list_subject_columns(erasure)

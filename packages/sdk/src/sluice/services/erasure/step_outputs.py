@@ -89,7 +89,7 @@ def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
     if not erasure.target.is_cluster:
         return None
-    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
     with STORE_LOCK, connect(erasure.target) as installation:
         if root := installation.read_config_map(LAUNCHER).get("defaultPipelineRoot"):

@@ -23,6 +23,7 @@ from sluice_package.digest import MANIFEST
 from sluice_package.layout import VIEWS
 from sluice_package.manifest import read_manifest
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import Registry, open_registry
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
@@ -124,7 +125,7 @@ def add_deployments(
 
 
 def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
-    if not target.is_cluster and not target.home.is_dir():
+    if not choose_installation(target).exists():
         return {}
     return list_objects(open_rollouts(target), MODEL_DEPLOYMENT)
 

@@ -24,9 +24,9 @@ from sluice.services.features.inventory import (
 from sluice.services.features.results import FeatureView
 from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.access import Access
+from sluice.services.installation.local.control import find_workspace
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.local.control import find_workspace
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import Listener, listen
 from sluice.services.rollouts.status import build_current_view

@@ -25,7 +25,7 @@ def open_target_store(target: Target, url: str = "") -> Iterator[OnlineStore]:
     with ExitStack() as resources:
         if target.is_cluster and not url:
             if not os.environ.get(STORE_VARIABLE):
-                from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+                from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
                 url = resources.enter_context(connect(target)).open_feature_store()
             elif "KUBERNETES_SERVICE_HOST" not in os.environ:  # in a Pod, the variable is normal

@@ -21,6 +21,7 @@ from sluice_pipelines.train import ClusterTarget
 from sluice.services.impact.graph import Graph, build_graph
 from sluice.services.impact.models import Model, Track, is_local, read_lineage, read_registry
 from sluice.services.impact.project_files import find_project_files
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
@@ -126,10 +127,10 @@ def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:
 def take_model_inventory(target: Target, workspace: Path, registry: str = "") -> Inventory:
     """Read only the models and deployments. It is no gap if a local installation has none."""
     found = Inventory()
-    if target.is_cluster or target.home.is_dir():
+    if choose_installation(target).exists():
         with found.record_gap("deployments"):
             _add_deployments(found, target)
-    if target.is_cluster or (workspace / "mlflow.db").exists():
+    if choose_installation(target).has_registry(workspace):
         scope = Scope(target=target, projects=(), workspace=workspace, registry=registry)
         with found.record_gap("models"):
             _add_models(found, scope)
@@ -138,7 +139,7 @@ def take_model_inventory(target: Target, workspace: Path, registry: str = "") ->
 
 
 def _add_deployments(found: Inventory, target: Target) -> None:
-    if not target.is_cluster and not target.home.is_dir():
+    if not choose_installation(target).exists():
         found.gaps.append(
             f"deployments: there is no {target.home}; pass --home, or --namespace for a cluster"
         )

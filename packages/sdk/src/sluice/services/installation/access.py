@@ -16,7 +16,7 @@ from sluice_kube.kubeconfig import read_kubeconfig
 from sluice_kube.resources import MODEL_DEPLOYMENT, NAMESPACE, Kind, Object, name_of, namespace_of
 from sluice_operator.laptop.home import NAMESPACE as LOCAL_NAMESPACE
 
-from sluice.services.installation.cluster.installation import check_namespace, log_in
+from sluice.services.installation.cluster.services import check_namespace, log_in
 from sluice.services.installation.environment import PROXY_BYPASS
 from sluice.services.installation.home import open_home
 from sluice.services.installation.kept_lists import KeptLists

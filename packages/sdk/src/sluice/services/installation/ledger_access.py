@@ -10,6 +10,7 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_operator.laptop.home import Home
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Backends, Target
 from sluice.services.messages.notices import warn, warn_about_variable
 
@@ -43,7 +44,7 @@ def open_named_ledger(
             _require_file(url, LEDGER_URL)
             warn_about_variable(LEDGER_URL, "ledger")
         else:
-            from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+            from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
             installation = resources.enter_context(connect(target))
             # Threads can use different roles, so the token must not pass through the environment.
@@ -53,7 +54,7 @@ def open_named_ledger(
 
 
 def _open_directly(target: Target, backends: Backends) -> Ledger:
-    from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
     from sluice.services.installation.namespace_ledger import open_namespace_ledger  # noqa: PLC0415 - as above
 
     with connect(target) as installation:
@@ -77,7 +78,7 @@ def open_target_ledger(target: Target, role: str) -> Iterator[Ledger]:
         LedgerError: There is no such ledger.
         ClusterError: The cluster's ledger cannot be reached.
     """
-    if not target.is_cluster and not (target.home / "ledger.db").exists():
+    if not choose_installation(target).has_ledger():
         raise LedgerError(
             f"there is no ledger in {target.home}; deploy a model first, specify the state"
             " directory with `Client(home=...)`, or use `Client(namespace=...)` for a cluster",

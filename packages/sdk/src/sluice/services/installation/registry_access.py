@@ -28,7 +28,7 @@ from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn_about_variable
 
 if TYPE_CHECKING:
-    from sluice.services.installation.cluster.installation import ClusterInstallation
+    from sluice.services.installation.cluster.services import ClusterServices
 
 _MODEL: Final = re.compile(r"models:/(?P<name>[^/@]+)(/(?P<number>[0-9]+)|@(?P<alias>[^/@]+))")
 
@@ -43,7 +43,7 @@ class Registry:
     target: Target
     workspace: Path | None = None
     """The workspace, if the registry is in one."""
-    installation: "ClusterInstallation | None" = None
+    installation: "ClusterServices | None" = None
 
     def connect(self) -> Any:
         """Return an MLflow client. A workspace without a registry is reported, not created."""
@@ -137,7 +137,7 @@ def open_registry(
             workspace=None if uri else workspace,
         )
         return
-    from sluice.services.installation.cluster import installation as cluster  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster import services as cluster  # noqa: PLC0415 - slow to import
 
     if target.backends:  # no variable changes, so threads need not wait for each other
         with cluster.connect(target) as installation:
@@ -163,9 +163,9 @@ def find_user_registry() -> str:
     return variables.get(REGISTRY_URI) or variables.get(TRACKING_URI, "")
 
 
-def provide_store(installation: "ClusterInstallation") -> None:
+def provide_store(installation: "ClusterServices") -> None:
     """Point `s3://` URLs at the installation's object store, unless the user has chosen one."""
-    from sluice.services.installation.cluster.installation import STORE_ENDPOINTS  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster.services import STORE_ENDPOINTS  # noqa: PLC0415 - slow to import
 
     if chosen := next(filter(os.environ.get, STORE_ENDPOINTS), ""):
         warn_about_variable(chosen, "object store")

@@ -15,13 +15,13 @@ from sluice_core.api.incident import (
     IncidentVerb,
 )
 from sluice_core.errors import DamagedError, SpecError
-from sluice_core.user import find_user
 from sluice_kube.errors import ConflictError, ForbiddenError
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object, namespace_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import NAMESPACE
 
 from sluice.services.installation.access import Access, Right
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import (
@@ -34,7 +34,7 @@ from sluice.services.monitor.view import is_down
 from sluice.services.monitor.wording import (
     format_time,
 )
-from sluice.services.rollouts.status import open_cluster, open_rollouts
+from sluice.services.rollouts.status import open_rollouts
 
 __all__ = [
     "LIST_INCIDENTS",
@@ -176,11 +176,8 @@ def record_action(
             f"{option} has {len(reason):,} characters; the limit is {MAX_REASON:,}, so shorten it",
             code="MessageTooLong",
         )
-    if target.is_cluster:
-        cluster, place = open_cluster(target)
-        user = cluster.whoami()
-    else:
-        place, user = open_rollouts(target), find_user()
+    place = open_rollouts(target)
+    user = choose_installation(target).find_user(place)
     action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
     incident = append_action(place, name, action, seen)
     if is_down(target):

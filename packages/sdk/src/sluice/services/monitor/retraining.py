@@ -10,22 +10,19 @@ from typing import Final
 from pydantic import ValidationError
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
-from sluice_core.user import find_user
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
 
 from sluice.services.installation.access import Right
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
 from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.view import is_down
 from sluice.services.rollouts.status import (
-    CLUSTER_REFRESH_SECONDS,
-    REFRESH_SECONDS,
-    open_cluster,
     open_rollouts,
 )
 
@@ -77,11 +74,8 @@ def request_run(
         SpecError: The deployment cannot be retrained.
         InvalidReasonError: The reason is invalid.
     """
-    if target.is_cluster:
-        cluster, rollouts = open_cluster(target)
-        by = cluster.whoami()
-    else:
-        rollouts, by = open_rollouts(target), find_user()
+    rollouts = open_rollouts(target)
+    by = choose_installation(target).find_user(rollouts)
     api, deployment = rollouts.cluster, rollouts.find(name)
     if not deployment["spec"].get("retraining"):
         example = "cronJob: NAME" if target.is_cluster else "project: sluice.yaml"
@@ -183,7 +177,7 @@ def follow_run(target: Target, run: Run, seconds: float) -> Iterator[Run]:
         yield run
         if is_down(target) or time.monotonic() >= deadline:
             return
-        time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
+        time.sleep(choose_installation(target).refresh_seconds)
 
 
 def explain_stop(target: Target, run: Run) -> str:

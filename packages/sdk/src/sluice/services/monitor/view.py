@@ -13,13 +13,12 @@ from sluice_core.errors import DamagedError, SpecError
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import lock_owner_pid
 
 from sluice.services.installation.access import Right
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.presence import warn_if_not_installed
+from sluice.services.installation.local.control import FULL_BYTES
 from sluice.services.installation.target import Target
-from sluice.services.local.control import FULL_BYTES
 from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
 from sluice.services.monitor.wording import format_time
 from sluice.services.rollouts.status import open_rollouts
@@ -68,7 +67,7 @@ class MonitorView:
 
 def is_down(target: Target) -> bool:
     """Return whether the target is a local installation that is not running."""
-    return not target.is_cluster and lock_owner_pid(Home(root=target.home)) is None
+    return not choose_installation(target).is_running()
 
 
 def watch_views(target: Target, name: str) -> Iterator[list[MonitorView]]:

@@ -15,8 +15,8 @@ from sluice_operator.laptop.home import NAMESPACE
 
 from sluice.services.installation.access import Access
 from sluice.services.installation.home import open_home
+from sluice.services.installation.local.control import is_running
 from sluice.services.installation.target import Target
-from sluice.services.local.control import is_running
 from sluice.services.messages.error_messages import format_message
 from sluice.services.monitor.incidents import LIST_INCIDENTS
 from sluice.services.monitor.objects import parse_object

@@ -282,7 +282,7 @@ def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersi
 def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
     """Yield the registry to register in, and the artifact location unless the server chooses it."""
     if options.place.is_cluster:
-        from sluice.services.installation.cluster.installation import connect  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
 
         with STORE_LOCK, connect(options.place) as installation:
             uri = installation.open_registry()

@@ -32,7 +32,7 @@ from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.simulation.labels_needed import SEGMENTS
 from sluice_operator.simulation.requests_needed import needs_burst_proof, simulate_requests
 
-from sluice.services.installation.home import open_home
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.messages.notices import warn_about_cluster
 from sluice.services.policy.plan_forecast import (
@@ -51,7 +51,7 @@ from sluice.services.rollouts.hypotheses import (
 )
 
 if TYPE_CHECKING:
-    from sluice.services.installation.cluster.objects import ClusterObjects
+    pass
 
 Plan = dict[str, Any]
 _ASSUMED_TRAFFIC = LabelTraffic()
@@ -79,7 +79,7 @@ def build_plans(
     Raises:
         SpecError: There is no ModelDeployment, or a template is missing.
     """
-    place = _open_objects(target)
+    place = choose_installation(target).open_objects()
     if not found.deployments:
         raise SpecError(
             f"{source}: the file has no ModelDeployment to plan; add one, or apply its templates"
@@ -97,14 +97,6 @@ def build_plans(
         )
         plans.append(_build_plan(wanted, spec, target, model, forecast))
     return plans
-
-
-def _open_objects(target: Target) -> "Home | ClusterObjects":
-    if not target.is_cluster:
-        return open_home(target.home)
-    from sluice.services.installation.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
-
-    return ClusterObjects(target)
 
 
 def _build_plan(

@@ -15,6 +15,7 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.objective import choose_objective
 from sluice_operator.simulation.labels_needed import ClassResult, HoldoutFigures
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 
@@ -52,7 +53,7 @@ def read_model(uri: str, target: Target, workspace: Path, folder: Path) -> Plann
 
 
 def _read_registered(uri: str, target: Target, workspace: Path) -> PlannedModel:
-    if not target.is_cluster and not (workspace / "mlflow.db").exists():
+    if not choose_installation(target).has_registry(workspace):
         return PlannedModel(problem="the workspace has no registry")
     from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
 

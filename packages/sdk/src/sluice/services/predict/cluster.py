@@ -9,8 +9,8 @@ from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.model import REGISTRY_PREFIX
 from sluice_kube.errors import ClusterError
 
-from sluice.services.installation.cluster.installation import ClusterInstallation, connect
 from sluice.services.installation.cluster.presence import connect_if_installed
+from sluice.services.installation.cluster.services import ClusterServices, connect
 from sluice.services.installation.registry_access import provide_store
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn
@@ -54,7 +54,7 @@ def complete_locations(named: Locations, job: BatchJob, target: Target) -> Itera
 
 
 @contextmanager
-def _connect_for_registry(target: Target) -> Iterator[ClusterInstallation]:
+def _connect_for_registry(target: Target) -> Iterator[ClusterServices]:
     """Open an installation that the batch requires, because its model is in the registry."""
     with ExitStack() as resources:
         try:
@@ -75,7 +75,7 @@ def _reads_store(job: BatchJob, models: list[str]) -> bool:
     return not has_login and any(uri.startswith("s3://") for uri in uris)
 
 
-def _open_ledger(installation: ClusterInstallation) -> str:
+def _open_ledger(installation: ClusterServices) -> str:
     try:
         return installation.open_ledger("serving")
     except ClusterError as error:

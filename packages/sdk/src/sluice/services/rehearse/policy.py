@@ -49,12 +49,8 @@ def _find_applied(name: str, target: Target) -> ModelDeployment:
 
 
 def _resolve_spec(target: Target, spec: Spec, templates: Templates) -> Spec:
-    if target.is_cluster:
-        from sluice.services.installation.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+    if target.is_cluster or target.is_home_given:
+        from sluice.services.installation.choice import choose_installation  # noqa: PLC0415 - slow to import
 
-        return ClusterObjects(target).in_force(spec, templates)
-    if target.is_home_given:
-        from sluice.services.installation.home import open_home  # noqa: PLC0415 - slow to import
-
-        return open_home(target.home).in_force(spec, templates)
+        return choose_installation(target).open_objects().in_force(spec, templates)
     return resolve_spec(spec, templates)

@@ -3,7 +3,7 @@
 import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Literal, cast
+from typing import TYPE_CHECKING, Literal
 
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
@@ -15,16 +15,16 @@ from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.rollouts.status import open_rollouts
 
 if TYPE_CHECKING:
-    from sluice_kube.client import KubernetesClient
+    pass
 
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for an action's result, which covers several controller passes."""
@@ -94,7 +94,7 @@ def submit_action(
     first = None
     try:
         if target.is_cluster:
-            by = cast("KubernetesClient", rollouts.cluster).whoami()
+            by = choose_installation(target).find_user(rollouts)
             asked = rollouts.ask(name, verb, revision, reason, by, key=key, step=step)
         else:
             asked = open_home(target.home).ask(name, verb, revision, reason, key, step=step)
@@ -104,7 +104,7 @@ def submit_action(
             raise
         asked = parse_action(first)
     is_answered = first is not None and bool(first.get("status"))
-    if target.is_cluster or is_answered or lock_owner_pid(open_home(target.home)) is not None:
+    if is_answered or choose_installation(target).is_running():
         result = wait_for_result(target, rollouts, name, asked)
     else:
         why = "Sluice is not running; the action takes effect after `sluice up`"

@@ -3,7 +3,6 @@
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from sluice_core.errors import SpecError
 from sluice_core.phase import DEGRADED, IDLE_PHASES
@@ -11,17 +10,12 @@ from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import lock_owner_pid
 
-from sluice.services.installation.home import open_home
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.durations import parse_option
 from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned
 
-if TYPE_CHECKING:
-    from sluice_kube.client import KubernetesClient
-
-REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 0.5, 2.0
 PENDING_MESSAGE = "The controller has not processed the latest change yet"
 STOPPED = "Stopped"
 """The phase shown for every deployment while the local installation is not running."""
@@ -51,27 +45,9 @@ class Snapshot:
         return bool(self.view["phase"] == "Healthy") and not is_disputed
 
 
-def open_cluster(target: Target) -> tuple["KubernetesClient", Rollouts]:
-    """Return a client for the target cluster with the user's credentials, and its rollouts.
-
-    Raises:
-        ClusterError: The login failed, or the namespace is not a valid name.
-    """
-    from sluice.services.installation.cluster.installation import log_in  # noqa: PLC0415 - slow to import
-
-    cluster, namespace, context = log_in(target)
-    where = f"context {context}" if context else "this cluster"
-    return cluster, Rollouts(
-        cluster=cluster,
-        namespace=namespace,
-        place=f"namespace {namespace} of {where}",
-        advice_if_empty="check -n and --context, or apply a ModelDeployment",
-    )
-
-
 def open_rollouts(target: Target) -> Rollouts:
     """Open the rollouts of the target installation."""
-    return open_cluster(target)[1] if target.is_cluster else open_home(target.home).rollouts
+    return choose_installation(target).open_rollouts()
 
 
 def list_views(target: Target, rollouts: Rollouts) -> list[RolloutView]:
@@ -94,7 +70,7 @@ def build_current_view(target: Target, body: Object) -> RolloutView:
     view = build_view(body) if "status" in body else _pending_view(body)
     if "status" not in body or not is_up_to_date(body):
         view |= {"phase": "Pending", "message": PENDING_MESSAGE}
-    return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
+    return mark_if_stopped(view, target)
 
 
 def read_snapshot(target: Target, rollouts: Rollouts, name: str) -> Snapshot:
@@ -125,7 +101,7 @@ def watch_rollout(target: Target, name: str, timeout: str) -> Iterator[Snapshot]
                 f" {latest.view['message']}",
                 code="RolloutTimeout",
             )
-        time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
+        time.sleep(choose_installation(target).refresh_seconds)
 
 
 def _pending_view(body: Object) -> RolloutView:
@@ -186,12 +162,12 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
     view = build_view(body)
     if "governance" in view:
         view["governance"]["command"] = target.format_command("approvals", view["name"])
-    return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
+    return mark_if_stopped(view, target)
 
 
-def mark_if_stopped(view: RolloutView, home: Home) -> RolloutView:
+def mark_if_stopped(view: RolloutView, target: Target) -> RolloutView:
     """Return the view, marked as stopped if the local installation is not running."""
-    if lock_owner_pid(home) is not None:
+    if choose_installation(target).is_running():
         return view
     message = (
         "Sluice is not running, so no requests are served; run `sluice up` (last status:"

@@ -15,12 +15,12 @@ from sluice_operator.registry.uri import parse_alias
 from sluice_operator.rollout.revision import run_name
 
 from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.local.control import find_endpoint, is_running
 from sluice.services.messages.notices import inform, warn
 from sluice.services.rollouts.actions import ANSWER_SECONDS
 from sluice.services.rollouts.status import (
-    CLUSTER_REFRESH_SECONDS,
     PENDING_MESSAGE,
     is_over,
     is_rejected,
@@ -195,7 +195,7 @@ def wait_for_record(target: Target, body: Object, attempt: int) -> None:
     status, name = body.get("status") or {}, name_of(body)
     outcome = {past["number"]: past["outcome"] for past in status.get("history", ())}.get(attempt)
     is_recent = attempt > 0 and status.get("attempt", 0) in {attempt, attempt + 1}
-    if not is_recent or not (target.is_cluster or is_running(target.home)):
+    if not is_recent or not choose_installation(target).is_running():
         return
     rollouts = open_rollouts(target)
     for _ in _poll(target, ANSWER_SECONDS):
@@ -223,7 +223,8 @@ def wait_for_deletion(target: Target, name: str, timeout: float | None) -> None:
 
 def _poll(target: Target, timeout: float | None) -> Iterator[None]:
     """Yield at once, and then periodically until the timeout. The interval grows in a cluster."""
-    interval, longest = POLL_SECONDS, CLUSTER_REFRESH_SECONDS if target.is_cluster else POLL_SECONDS
+    interval = POLL_SECONDS
+    longest = choose_installation(target).refresh_seconds if target.is_cluster else POLL_SECONDS
     deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
     yield
     while (left := deadline - time.monotonic()) > 0:
@@ -236,7 +237,7 @@ def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
     body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name)
     if body is None or "deletionTimestamp" in body["metadata"]:
         raise RolloutError(f"{name}: the deployment was deleted", code="DeploymentDeleted")
-    if not target.is_cluster and not is_running(target.home):
+    if not choose_installation(target).is_running():
         raise UnavailableError(
             f"{name}: Sluice is not running, so no requests are served; call `client.up()` to"
             f" resume. If it stopped unexpectedly, see {target.home / 'logs' / 'controller.log'}",

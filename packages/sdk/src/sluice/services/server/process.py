@@ -60,12 +60,12 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.audit_log.checkpoints import sign_regularly
 from sluice.services.audit_log.events import follow_pending
+from sluice.services.installation.local.retention import enforce_retention
 from sluice.services.installation.model_registry import (
     WorkspaceRegistry,
     build_resolver,
     tracking_uri,
 )
-from sluice.services.local.retention import enforce_retention
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.notifications import find_receivers_file
 from sluice.services.server.labels import run_label_server

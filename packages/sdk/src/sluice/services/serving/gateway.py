@@ -14,7 +14,7 @@ from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_package.example_requests import build_example_inputs
 
-from sluice.services.installation.cluster.installation import ClusterInstallation, connect
+from sluice.services.installation.cluster.services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.registry_access import provide_store
 from sluice.services.installation.target import Target, format_hint
@@ -62,7 +62,7 @@ def _require_stable(deployment: Object, target: Target) -> None:
 
 
 def _find_example(
-    installation: ClusterInstallation, deployment: Object, _revision: str
+    installation: ClusterServices, deployment: Object, _revision: str
 ) -> list[dict[str, Any]] | None:
     """Build inputs from the stable package, because invented values may violate its contract."""
     try:

@@ -34,11 +34,11 @@ from sluice.services.approvals.attestations import (
     submit_to,
 )
 from sluice.services.audit_log.events import submit_event
-from sluice.services.installation.cluster import apply as cluster
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.local import control as local
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.local import control as local
 from sluice.services.messages.notices import warn
 from sluice.services.messages.usage import check_usage
 from sluice.services.rollouts.status import open_rollouts
@@ -315,11 +315,8 @@ def _apply(request: PromotionRequest, target: Target, rollouts: Rollouts, docume
             kept = found["metadata"].keys() & {"name", "labels", "annotations"}
             metadata = {key: found["metadata"][key] for key in kept}
             wanted = {**document, "metadata": metadata, "spec": spec}
-        if target.is_cluster:
-            cluster.apply_documents(parse_documents([wanted]), "--file", target, lambda _: None)
-        else:
-            base = request.manifest.parent if request.manifest else Path.cwd()
-            local.apply_documents(parse_documents([wanted]), target.home, base)
+        base = request.manifest.parent if request.manifest else Path.cwd()
+        choose_installation(target).apply(parse_documents([wanted]), source="--file", base=base)
 
     for _ in range(_ATTEMPTS - 1):
         with suppress(ConflictError):  # the operator also writes to the object

@@ -18,7 +18,7 @@ from sluice_kube.resources import JOB, POD, name_of
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 
-from sluice.services.installation.cluster.installation import ClusterInstallation, connect
+from sluice.services.installation.cluster.services import ClusterServices, connect
 from sluice.services.installation.cluster.sources import (
     LocalSources,
     find_local_sources,
@@ -72,7 +72,7 @@ def upload_to_installation(options: PipelineOptions) -> list[str]:
 
 
 def add_installed_settings(
-    options: PipelineOptions, installation: ClusterInstallation, *, kubeflow: bool = False
+    options: PipelineOptions, installation: ClusterServices, *, kubeflow: bool = False
 ) -> PipelineOptions:
     """Return the options with the installation's defaults, and optionally Kubeflow's address."""
     defaults = yaml.safe_load(installation.read_config_map(SETTINGS).get(FILE, "")) or {}
@@ -95,7 +95,7 @@ def add_installed_settings(
     return replace(options, host=host, defaults={"pages": KUBEFLOW_PAGES} | defaults)
 
 
-def upload_local_sources(sources: LocalSources, installation: ClusterInstallation) -> str:
+def upload_local_sources(sources: LocalSources, installation: ClusterServices) -> str:
     """Upload the files that the store does not have yet, and return their folder."""
     root = installation.read_config_map(SETTINGS).get("uploads")
     if not root:
@@ -117,7 +117,7 @@ def upload_local_sources(sources: LocalSources, installation: ClusterInstallatio
 class ClusterTraining:
     """Training in one installation."""
 
-    installation: ClusterInstallation
+    installation: ClusterServices
     mode: RemoteMode
 
     def run(self, options: PipelineOptions) -> Plain:

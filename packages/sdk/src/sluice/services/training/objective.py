@@ -18,6 +18,7 @@ from sluice_package.objective import (
     read_objective,
 )
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import Registry, open_registry
 from sluice.services.installation.target import Target
 
@@ -47,7 +48,7 @@ def parse_objective(goal: str | None, costs: Mapping[str, Any] | None) -> Stated
 
 def find_previous_objective(target: Target, workspace: Path, name: str) -> Objective | None:
     """Return the objective of the champion, or else of the challenger, if either is readable."""
-    if not target.is_cluster and not (workspace / "mlflow.db").exists():
+    if not choose_installation(target).has_registry(workspace):
         return None
     with open_registry(target, workspace, None) as registry:
         return _read_alias(registry, name, CHAMPION) or _read_alias(

@@ -7,7 +7,7 @@ from typing import Final
 from sluice_base.masking import hide_passwords
 from sluice_kube.errors import ClusterError
 
-from sluice.services.installation.cluster.installation import ClusterInstallation, connect
+from sluice.services.installation.cluster.services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn
@@ -33,7 +33,7 @@ def forward_ports(
         yield {one.value: hide_passwords(url) for one, url in urls.items()}
 
 
-def _open_web_uis(installation: ClusterInstallation, target: Target) -> dict[Component, str]:
+def _open_web_uis(installation: ClusterServices, target: Target) -> dict[Component, str]:
     """Open what is installed. A component that is down does not hide the others."""
     urls, failures = {}, []
     for component in WEB_UIS:
@@ -54,7 +54,7 @@ def _open_web_uis(installation: ClusterInstallation, target: Target) -> dict[Com
     )
 
 
-def _open(installation: ClusterInstallation, component: Component, port: int | None) -> str:
+def _open(installation: ClusterServices, component: Component, port: int | None) -> str:
     wanted = PORTS[component] if port is None else port
     try:
         return _forward(installation, component, wanted)
@@ -68,7 +68,7 @@ def _open(installation: ClusterInstallation, component: Component, port: int | N
     return _forward(installation, component, 0)
 
 
-def _forward(installation: ClusterInstallation, component: Component, port: int) -> str:
+def _forward(installation: ClusterServices, component: Component, port: int) -> str:
     match component:
         case Component.KUBEFLOW:
             return installation.open_service("ml-pipeline-ui", 80, port)

@@ -1,0 +1,153 @@
+"""Applies and deletes the objects of a state directory."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from sluice_core.api.access import Access
+from sluice_core.api.governance import GovernancePolicy
+from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.errors import SpecError
+from sluice_kube.resources import Kind
+from sluice_operator.controller.restore import StatusFormatError, parse_status
+from sluice_operator.controller.status import format_earlier_rejection
+from sluice_operator.gateway.policy import UNDECLARED, normalize_oidc
+from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.laptop.lock import lock_owner_pid
+
+from sluice.services.installation.governance_objects import (
+    check_records,
+    create_record,
+    delete_governance_object,
+    warn_about_policies,
+)
+from sluice.services.installation.home import open_home
+from sluice.services.installation.local.control import is_exposed
+from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.messages.notices import warn, warn_about_cluster
+
+
+def apply_file(file: Path, folder: Path) -> list[str]:
+    """Apply the objects in a file, and return their names as `KIND/NAME`."""
+    wanted = load_documents(file)
+    is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
+    return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
+
+
+def apply_documents(wanted: Documents, folder: Path, base: Path) -> list[str]:
+    """Apply objects, and return their names. Their relative paths start at `base`."""
+    home = open_home(folder)
+    resolved = tuple(_resolve_project(one, base) for one in wanted.deployments)
+    names = list(apply_all(home, replace(wanted, deployments=resolved)))
+    for one in wanted.deployments:
+        if rejection := _find_earlier_rejection(home, one):
+            warn(f"no rollout starts: {rejection}")
+        if one.spec.autoscaling is not None:
+            warn(
+                f"{one.metadata.name}: spec.autoscaling is ignored in local mode, where each"
+                " revision has one replica; it takes effect in a cluster"
+            )
+    return names
+
+
+def _find_earlier_rejection(home: Home, wanted: ModelDeployment) -> str:
+    try:
+        status = parse_status(home.rollouts.find(wanted.metadata.name))
+    except StatusFormatError:  # the controller reports a damaged status
+        return ""
+    return format_earlier_rejection(wanted.spec, status)
+
+
+def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
+    """Make `retraining.project` absolute, because the monitor runs in another directory.
+
+    Raises:
+        SpecError: There is no such project file.
+    """
+    if wanted.spec.retraining is None:
+        return wanted
+    retraining = wanted.spec.retraining.resolve_project(base)
+    if retraining.project and not Path(retraining.project).is_file():
+        raise SpecError(
+            f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is not a file;"
+            " specify the project file, relative to the file that you apply",
+            code="ProjectFileNotFound",
+        )
+    spec = wanted.spec.model_copy(update={"retraining": retraining})
+    return wanted.model_copy(update={"spec": spec})
+
+
+def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
+    """Store the objects in a file, deployments last, and yield their names.
+
+    Raises:
+        SpecError: A template is missing or invalid for a deployment that uses it, or a
+            deployment's access policy cannot be enforced. Nothing is stored in that case.
+    """
+    warn_about_cluster(find_invalid_names(wanted.deployments, set(home.deployments())))
+    for one in (*wanted.deployments, *_affected_deployments(home, wanted)):
+        try:
+            home.in_force(one.spec, wanted.gates)
+            if one in wanted.deployments:
+                _check_access(home, one.spec.access)
+        except SpecError as error:
+            raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
+    check_records(home.objects, NAMESPACE, wanted.governance)
+    yield from _apply_governance(home, wanted)
+    for template in wanted.templates:
+        home.save_template(template)
+        yield f"{template.kind.lower()}/{template.metadata.name}"
+    for deployment in wanted.deployments:
+        home.apply(deployment)
+        yield f"{DEPLOYMENT}/{deployment.metadata.name}"
+
+
+def _apply_governance(home: Home, wanted: Documents) -> Iterator[str]:
+    for one in wanted.governance:
+        if isinstance(one, GovernancePolicy):
+            home.save_policy(one)
+        else:
+            home.create()
+            create_record(home.objects, NAMESPACE, one)
+        yield f"{one.kind.lower()}/{one.metadata.name}"
+    if policies := [p.metadata.name for p in wanted.governance if isinstance(p, GovernancePolicy)]:
+        warn_about_policies(home.objects, NAMESPACE, policies)
+
+
+def _check_access(home: Home, access: Access | None) -> None:
+    if access is None and is_exposed(home):
+        raise SpecError(*UNDECLARED.problems, code="AccessUndeclared")
+    if access and access.oidc:
+        normalize_oidc(access.oidc)
+
+
+def _affected_deployments(home: Home, wanted: Documents) -> Iterator[ModelDeployment]:
+    """Yield the other local deployments that use a template in the file."""
+    given = {deployment.metadata.name for deployment in wanted.deployments}
+    for name in home.deployments() if wanted.templates else ():
+        other = home.wanted(name)
+        borrows = any((ref.kind, ref.name) in wanted.gates for ref in other.spec.gate_templates)
+        if name not in given and borrows:
+            yield other
+
+
+def delete_object(name: str, folder: Path) -> str:
+    """Delete an object, and describe the result.
+
+    Raises:
+        SpecError: No object has that kind and name.
+    """
+    home = open_home(folder)
+    kind, plain = parse_object_name(name)
+    if isinstance(kind, Kind):
+        return delete_governance_object(home.objects, NAMESPACE, kind, plain)
+    if kind is None:
+        home.delete(plain)
+        if lock_owner_pid(home) is None:  # no servers are running that must be stopped first
+            home.remove_deployment(plain)
+            return f"{DEPLOYMENT}/{plain} deleted"
+        return f"{DEPLOYMENT}/{plain} is being deleted"
+    home.delete_template(kind, plain)
+    return f"{kind.lower()}/{plain} deleted"

@@ -1,0 +1,86 @@
+"""The contract of `Installation`, on a state directory and on a real API server."""
+
+from pathlib import Path
+
+import pytest
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.target import Target
+from sluice_core.api.load import parse_documents
+from sluice_core.errors import SpecError
+from support.kube.sluice_kinds import install_kinds
+
+GATE = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.05"}
+TEMPLATE = {"kind": "GateTemplate", "metadata": {"name": "common"}, "spec": {"gates": [GATE]}}
+
+
+def build_deployment(uri="models:/churn/1", **spec):
+    spec = {"model": {"uri": uri}, "gateTemplates": [{"name": "common"}], **spec}
+    return {"kind": "ModelDeployment", "metadata": {"name": "churn"}, "spec": spec}
+
+
+def parse(*documents):
+    return parse_documents([{"apiVersion": "sluice.dev/v1alpha1", **one} for one in documents])
+
+
+def apply(installation, *documents):
+    names = []
+    installation.apply(parse(*documents), source="a.yaml", base=Path(), on_applied=names.append)
+    return names
+
+
+@pytest.fixture(params=["local", "cluster"])
+def installation(request, tmp_path):
+    if request.param == "local":
+        return choose_installation(Target(home=tmp_path / ".sluice"))
+    plane, namespace = map(request.getfixturevalue, ("control_plane", "namespace"))
+    install_kinds(plane)
+    return choose_installation(Target(kubeconfig=plane.kubeconfig, namespace=namespace))
+
+
+def test_applied_objects_are_reported_and_take_effect(installation):
+    names = apply(installation, build_deployment(), TEMPLATE)
+    assert names == ["gatetemplate/common", "modeldeployment/churn"]
+    assert installation.exists()
+    objects, spec = installation.open_objects(), installation.open_rollouts().wanted("churn").spec
+    assert objects.deployments() == ("churn",)
+    assert "slo" in [gate.name for gate in objects.in_force(spec, {}).gates]
+
+
+def test_a_deployment_without_its_template_is_not_applied(installation):
+    with pytest.raises(SpecError, match="common"):
+        apply(installation, build_deployment())
+    assert installation.open_objects().deployments() == ()
+
+
+def test_a_spec_is_replaced_only_if_its_templates_exist(installation):
+    apply(installation, build_deployment(), TEMPLATE)
+    rollouts = installation.open_rollouts()
+
+    def replace(wanted):
+        installation.replace_spec(parse(wanted), rollouts.find("churn") | {"spec": wanted["spec"]})
+
+    replace(build_deployment("models:/churn/2"))
+    with pytest.raises(SpecError, match="absent"):
+        replace(build_deployment("models:/churn/3", gateTemplates=[{"name": "absent"}]))
+    assert rollouts.wanted("churn").spec.model.uri == "models:/churn/2"
+
+
+def test_a_template_is_deleted_only_after_its_deployments(installation):
+    apply(installation, build_deployment(), TEMPLATE)
+    with pytest.raises(SpecError) as refused:
+        installation.delete("gatetemplate/common")
+    assert refused.value.code == "TemplateInUse"
+    assert installation.delete("churn").startswith("modeldeployment/churn ")
+    assert installation.delete("gatetemplate/common") == "gatetemplate/common deleted"
+    assert installation.open_objects().deployments() == ()
+
+
+def test_deleting_a_missing_deployment_names_the_existing_ones(installation):
+    apply(installation, build_deployment(), TEMPLATE)
+    with pytest.raises(SpecError, match="churn") as refused:
+        installation.delete("chrun")
+    assert refused.value.code == "DeploymentNotFound"
+
+
+def test_the_user_is_the_same_with_and_without_an_open_connection(installation):
+    assert installation.find_user() == installation.find_user(installation.open_rollouts()) != ""
