@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 import sluice
-from sluice.services.local import control as local
+from sluice.services.installation.local import control as local
 from sluice_operator.laptop.lock import lock_owner_pid
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.local.world import IMMEDIATE, START_SECONDS, Laptop, children_of, is_alive

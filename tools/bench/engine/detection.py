@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from sluice.services.local.control import child_server
+from sluice.services.installation.local.control import child_server
 from trial import LONGEST_SECONDS, Bench, Trial, admin_of, said
 
 ROOT = Path(__file__).parents[3]

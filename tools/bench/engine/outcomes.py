@@ -28,7 +28,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
-from sluice.services.local.control import child_server
+from sluice.services.installation.local.control import child_server
 from sluice_core.api.load import parse
 from sluice_core.types import Routes
 from sluice_operator.local.envoy_admin import EnvoyAdmin
