@@ -9,12 +9,19 @@ from sluice_core.api.load import parse_documents
 from sluice_core.errors import SpecError
 from support.kube.sluice_kinds import install_kinds
 
+pytestmark = pytest.mark.filterwarnings("ignore:Sluice is not installed")
 GATE = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.05"}
+STRATEGY = {"type": "Canary", "steps": [{"setWeight": 50}, {"approval": {}}]}
 TEMPLATE = {"kind": "GateTemplate", "metadata": {"name": "common"}, "spec": {"gates": [GATE]}}
 
 
 def build_deployment(uri="models:/churn/1", **spec):
-    spec = {"model": {"uri": uri}, "gateTemplates": [{"name": "common"}], **spec}
+    spec = {
+        "model": {"uri": uri},
+        "strategy": STRATEGY,
+        "gateTemplates": [{"name": "common"}],
+        **spec,
+    }
     return {"kind": "ModelDeployment", "metadata": {"name": "churn"}, "spec": spec}
 
 

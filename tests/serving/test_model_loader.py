@@ -1,7 +1,9 @@
 import pickle
 import sys
+from pathlib import Path
 
 import cloudpickle
+import pandas as pd
 import pytest
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
@@ -9,6 +11,7 @@ from sluice_package.model_code import import_text, name_module
 from sluice_package.package import ModelPackage
 from sluice_serving.errors import RefusedPackageError
 from sluice_serving.model_loader import load_model
+from support.data.archives import extract_archive
 from support.messages import raises
 from support.models.packages import (
     LOAN_COLUMNS,
@@ -41,6 +44,15 @@ def test_a_model_with_custom_functions_is_loaded_from_a_cloudpickle(tmp_path):
     own = make_pipeline(FunctionTransformer(lambda frame: frame.assign(age=0)), loan_model())
     model = load_model(sealed(tmp_path, content=cloudpickle.dumps(own)))
     assert model.predict(FRAME).tolist() == own.predict(FRAME).tolist()
+
+
+def test_a_package_that_an_earlier_release_trained_with_a_custom_function_predicts(tmp_path):
+    """It has learned that a parcel is late if `weight / size`, from the function, exceeds 5."""
+    extract_archive(
+        Path(__file__).with_name("earlier") / "package-with-function-e825806.tgz", tmp_path
+    )
+    parcels = pd.DataFrame({"size": [2.0, 8.0], "weight": [20.0, 20.0]})
+    assert load_model(ModelPackage.open(tmp_path)).predict(parcels).tolist() == ["yes", "no"]
 
 
 def with_function(folder, factor):

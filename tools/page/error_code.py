@@ -8,7 +8,7 @@ from tools.page.mark import marked_page
 
 ROOT = Path(__file__).resolve().parents[2]
 MEANINGS = "tools/page/error_codes.toml"
-CODE = re.compile(r'\bcode(?:: str = |=)"([A-Z]\w+)"')
+CODE = re.compile(r'\bcode(?:: str = |=)"([A-Z]\w+)"(?: if .* else "([A-Z]\w+)")?')
 PAGE = """\
 # Error codes
 
@@ -32,7 +32,7 @@ def page() -> str:
     """Return the page, with the codes in alphabetical order."""
     paths = (*ROOT.glob("*/src/**/*.py"), *ROOT.glob("packages/*/src/**/*.py"))
     texts = (path.read_text(encoding="utf-8") for path in paths)
-    codes = {code for text in texts for code in CODE.findall(text)}
+    codes = {code for text in texts for found in CODE.findall(text) for code in found if code}
     meanings = tomllib.loads((ROOT / MEANINGS).read_text(encoding="utf-8"))
     if missing := sorted(codes - meanings.keys()):
         raise SystemExit(f"{MEANINGS}: add the meaning of {', '.join(missing)}")

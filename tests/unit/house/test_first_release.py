@@ -7,6 +7,7 @@ import json
 import re
 import tarfile
 from collections.abc import Iterator, Mapping
+from importlib.util import find_spec
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -211,3 +212,21 @@ def test_metrics_have_their_names_and_labels():
             "sluice_ledger_dropped_days_total": (),
         }.items()
     )
+
+
+@pytest.mark.parametrize(
+    "module",
+    [
+        "sluice.services.kubeflow_ui.register",
+        "sluice_cli.cluster.training_worker",
+        "sluice_console.__main__",
+        "sluice_ledger.server.__main__",
+        "sluice_monitor.__main__",
+        "sluice_monitor.retraining.worker",
+        "sluice_operator.controller.__main__",
+        "sluice_operator.notifications.__main__",
+        "sluice_streams.__main__",
+    ],
+)
+def test_a_program_that_released_charts_and_clients_start_still_exists(module):
+    assert find_spec(module)

@@ -235,7 +235,7 @@ def report(results: list[dict[str, Any]], given: argparse.Namespace) -> int:
     for one in results:
         total, text = one["new"]["total"], "{backend}, {workload}: ".format(**one)
         text += (
-            f"{total:.0f} microseconds per prediction, {one['ratio']:.1f} times less than before"
+            f"{total:.0f} microseconds per prediction, {one['ratio']:.1f} times as fast as schema 9"
         )
         if (one["backend"], one["workload"]) == ("service", "plain"):
             claims[f"{text}, at most {TARGET_MICROSECONDS:.0f}"] = total <= TARGET_MICROSECONDS

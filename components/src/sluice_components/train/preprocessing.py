@@ -2,7 +2,7 @@
 
 A single-row request spends most of its time in the overhead between steps, so steps that have no
 effect are omitted. Trees accept missing values and unscaled numbers, and purely numeric input needs
-no ColumnTransformer (see `bench/pipeline/predict_row.py` for measurements). Only scikit-learn
+no ColumnTransformer (see `tools/bench/pipeline/predict_row.py` for measurements). Only scikit-learn
 classes surround the estimator, because the package must load without Sluice installed.
 """
 

@@ -29,7 +29,7 @@ FeatureDrift (`judge.drift` rejects more), 18,300 for PredictionShift and 7,100 
 or 422,000 for 32 gates. The rest is for cursors, for a spec with template gates, and for tallies,
 which are left out of the checkpoint if they do not fit.
 
-Source: `bench/judge/cost.py`, rows "at worst".
+Source: `tools/bench/judge/cost.py`, rows "at worst".
 """
 
 

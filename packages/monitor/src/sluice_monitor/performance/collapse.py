@@ -23,7 +23,10 @@ MIN_CHANGE: Final = 0.25
 NOISE_ERRORS: Final = 2
 """A collapse exceeds `MIN_CHANGE` by this many sampling errors of the labels and the hold-out."""
 CHANCES: Final = 120
-"""The effective number of tests of one measure per month. Source: bench/monitor/objectives.py."""
+"""The effective number of tests of one measure per month.
+
+Source: tools/bench/monitor/objectives.py
+"""
 GUESSING_CHANCES: Final = 20
 """The same for the test of skill. It is lower because a healthy model is far from that limit."""
 WEEK: Final = 7
