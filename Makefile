@@ -20,7 +20,7 @@ BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate version verify snapshots demo bench wheel docs oracles clean \
-	test test-fast test-beside test-serving test-integration test-servers test-servers-beside suites \
+	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
@@ -103,12 +103,12 @@ test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
 	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
 
-suites: environments ## Run the changed suites of tests/suites.toml, so that CI can omit them; SUITES="spark dvc" selects others
-	@set -e; names=$${SUITES:-$$(PYTHONPATH=tests .venv/bin/python -m support.suites changed)}; \
-	[ -n "$$names" ] || { echo 'No suite has changed.'; exit; }; \
-	$(SUBMAKE) integration-programs; \
-	case " $$names " in *' images '*) OMITTED_SUITES= IMAGE_BUILDER=node $(SUBMAKE) parts ;; esac; \
-	$(PYTEST) --suites "$$names" -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
+variants: environments ## Run the variants that your changes affect; VARIANTS="tests/contracts/spark/" selects others
+	@set -ef; names=$${VARIANTS-$$(PYTHONPATH=tests .venv/bin/python -m support.selection)}; \
+	[ -n "$$names" ] || { echo 'No variant is selected.'; exit; }; \
+	[ -z "$(PARTS)" ] || $(SUBMAKE) integration-programs; \
+	case $$names in *tests/images/*) IMAGE_BUILDER=node $(SUBMAKE) parts ;; esac; \
+	$(PYTEST) --variants "$$names" -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
 
 integration-programs: control-plane helm debian-programs ## Install the programs that the integration tests start
 	tools/node/node build promtool
@@ -117,7 +117,6 @@ debian-programs: environments
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
-	$(if $(filter spark,$(OMITTED_SUITES)),,.venv/bin/python -P tests/support/spark/install.py)
 	PYTHONPATH=tests .venv/bin/python -m support.kafka.install
 	sh tools/valkey.sh
 	sh tools/chromium.sh
@@ -192,7 +191,7 @@ three-nodes: environments parts ## Test drains and unreachable nodes on three no
 parts: ## Start the node, and load the images that `make stack` runs
 	tools/node/node build all
 	tools/node/node up
-	tools/images/build $(if $(filter images,$(OMITTED_SUITES)),operator components serving ledger mlflow)
+	tools/images/build $(IMAGES)
 	tests/images/stand-ins/build
 
 control-plane: ## Install the API server that tests start, unless KUBEBUILDER_ASSETS names one

@@ -24,9 +24,9 @@ pytest_plugins = [
     "support.messages",
     "support.network.plugin",
     "support.seeded_properties",
-    "support.selection.plugin",
     "support.staggered_collection",
     "support.tiers",
+    "support.selection.plugin",  # after the plugin that it imports
     "support.timing",
 ]
 

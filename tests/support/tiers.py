@@ -52,8 +52,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if wanted := config.option.tier:
-        config.hook.pytest_deselected(items=[item for item in items if _find_tier(item) != wanted])
-        items[:] = [item for item in items if _find_tier(item) == wanted]
+        config.hook.pytest_deselected(items=[item for item in items if find_tier(item) != wanted])
+        items[:] = [item for item in items if find_tier(item) == wanted]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -76,7 +76,7 @@ def require_integration(program: str) -> None:
         pytest.fail(f"This test needs {program}. Mark it with `pytest.mark.integration`.")
 
 
-def _find_tier(item: pytest.Item) -> str:
+def find_tier(item: pytest.Item) -> str:
     markers = {marker.name for marker in item.iter_markers()}
     if "e2e" in markers:
         return "e2e"

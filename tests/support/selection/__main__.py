@@ -20,7 +20,7 @@ def main() -> int:
     catalog, base = Catalog.read(ROOT), given.base or find_base(ROOT)
     affected = find_affected(ROOT, catalog, list_changes(ROOT, base))
     if given.report:
-        return report(catalog, read_outcomes(given.report), affected, base)
+        return report(catalog, given.report, affected, base)
     chosen = sorted(affected, key=affected.__getitem__)
     if given.seconds is not None:
         chosen = choose(catalog.seconds, affected, git(ROOT, "rev-parse", "HEAD"), given.seconds)
@@ -28,9 +28,10 @@ def main() -> int:
     return 0
 
 
-def report(catalog: Catalog, outcomes: dict[str, str], affected: dict[str, int], base: str) -> int:
+def report(catalog: Catalog, file: Path, affected: dict[str, int], base: str) -> int:
+    outcomes = read_outcomes(file)
     unproven = list(list_unproven(catalog, outcomes))
-    omitted = list(list_omitted(catalog, outcomes, affected))
+    omitted = list(list_omitted(catalog, read_outcomes(file, with_fast=False), affected))
     passed, variants = [*outcomes.values()].count("passed"), len(catalog.seconds)
     summary = (
         f"{passed} tests passed. {variants - len(omitted)} of {variants} variants ran, and the"

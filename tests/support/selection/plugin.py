@@ -2,11 +2,13 @@
 
 import os
 import time
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
 
 from support.selection.catalog import Catalog, find_path
+from support.tiers import find_tier
 
 LATE = "the run has no time left for this variant"
 # removed from the environment, so that neither xdist workers nor nested test runs write to it
@@ -35,7 +37,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if catalog := config.stash.get(_CATALOG, None):
         wanted = (config.option.variants or "").split() or [None]
-        variants = {item: catalog.find_variant(item.nodeid) for item in items}
+        variants = {
+            one: None if _is_fast(one) else catalog.find_variant(one.nodeid) for one in items
+        }
         omitted = [item for item in items if variants[item] not in wanted]
         config.hook.pytest_deselected(items=omitted)
         config.stash[_OMITTED] = bool(omitted)
@@ -49,11 +53,24 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         pytest.skip(LATE)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, object]:
+    report = yield
+    report.is_fast = _is_fast(item)
+    return report
+
+
+def _is_fast(item: pytest.Item) -> bool:
+    """The first tier always runs completely, so its tests belong to no variant."""
+    return find_tier(item) == "fast"
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     if _RESULTS and (report.when == "call" or not report.passed):
         outcome = "late" if report.skipped and LATE in str(report.longrepr) else report.outcome
         with Path(_RESULTS).open("a", encoding="utf-8") as results:
-            results.write(f"{outcome} {report.nodeid}\n")
+            speed = "fast" if getattr(report, "is_fast", False) else "slow"
+            results.write(f"{outcome} {speed} {report.nodeid}\n")
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:

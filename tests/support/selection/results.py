@@ -6,10 +6,10 @@ from pathlib import Path
 from support.selection.catalog import Catalog, matches
 
 
-def read_outcomes(file: Path) -> dict[str, str]:
+def read_outcomes(file: Path, *, with_fast: bool = True) -> dict[str, str]:
     """Return the outcome of each test in the file that `plugin.py` writes."""
-    lines = (line.split(" ", 1) for line in file.read_text(encoding="utf-8").splitlines())
-    return {node_id: outcome for outcome, node_id in lines}
+    lines = (line.split(" ", 2) for line in file.read_text(encoding="utf-8").splitlines())
+    return {test: outcome for outcome, speed, test in lines if with_fast or speed != "fast"}
 
 
 def list_unproven(catalog: Catalog, outcomes: Mapping[str, str]) -> Iterator[str]:
@@ -25,7 +25,7 @@ def list_unproven(catalog: Catalog, outcomes: Mapping[str, str]) -> Iterator[str
 def list_omitted(
     catalog: Catalog, outcomes: Mapping[str, str], affected: Collection[str]
 ) -> Iterator[str]:
-    """Yield a line for each variant that did not run completely."""
+    """Yield a line for each variant that did not run completely. Pass no fast tests."""
     variants = [(catalog.find_variant(test), outcome) for test, outcome in outcomes.items()]
     for variant in catalog.seconds:
         found = {outcome for owner, outcome in variants if owner == variant}

@@ -186,7 +186,7 @@ def test_an_override_releases_the_model_until_it_is_revoked(site, models):
         ("approve churn --role owner --reason ok -y --digest sha256:00", "[RequestChanged]"),
         ("approve churn --role owner --reason ok -y --policy-digest x", "[RequestChanged]"),
         ("approve churn --role owner --reason ok -y --stable", "no stable model"),
-        ("approve churn --role owner --reason ok -y --expires 30d", "[InvalidDuration]"),
+        ("approve churn --role owner --reason ok -y --expires 30y", "[InvalidDuration]"),
         ("approve other --role owner --reason ok -y", "[DeploymentNotFound]"),
         ("override churn --reason ok -y --expires 25h", "[OverrideTooLong]"),
         ("override churn --reason ok -y --expires 0s", "at least 1s"),

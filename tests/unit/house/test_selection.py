@@ -28,12 +28,14 @@ PROJECT = {
     "guides/a.md": "",
 }
 SECONDS = {"a": 10, "b": 10, "c": 10, "d": 10, "long": 35}
+SLOW = "from pytest import mark\nslow = mark.slow\n@slow\n"
 TOY = {
     "tests/guarantees.toml": '"It is safe" = ["tests/test_a.py::test_safe"]',
     "tests/variants.toml": '[seconds]\n"tests/test_a.py" = 1\n"tests/test_b.py*[x]" = 1\n[needs]',
-    "tests/test_a.py": "def test_safe(): pass\ndef test_other(): pass",
-    "tests/test_b.py": "import pytest\n@pytest.mark.parametrize('a', 'xy')\ndef test_b(a): pass",
-    "pytest.ini": "",
+    "tests/test_a.py": f"{SLOW}def test_safe(): pass\n@slow\ndef test_other(): pass\n"
+    "def test_fast(): pass",
+    "tests/test_b.py": f"{SLOW}@mark.parametrize('a', 'xy')\ndef test_b(a): pass",
+    "pytest.ini": "[pytest]\nmarkers = slow",
 }
 
 
@@ -146,17 +148,14 @@ def run_toy(root, *runs):
     for options in runs:
         command = [sys.executable, "-m", "pytest", "-p", "support.selection.plugin", *options]
         subprocess.run(command, cwd=root, env=os.environ | variables, check=True)
-    catalog, outcomes = Catalog.read(root), read_outcomes(root / "results")
-    return [
-        *list_unproven(catalog, outcomes),
-        *list_omitted(catalog, outcomes, ["tests/test_a.py"]),
-    ]
+    catalog, slow = Catalog.read(root), read_outcomes(root / "results", with_fast=False)
+    return [*list_unproven(catalog, slow), *list_omitted(catalog, slow, ["tests/test_a.py"])]
 
 
 def test_a_guarantee_runs_although_its_variant_is_omitted(tmp_path):
     omitted = ["omitted, affected: tests/test_a.py", "omitted: tests/test_b.py*[x]"]
     assert run_toy(tmp_path, ["--no-variants"]) == omitted
-    ran = {"tests/test_a.py::test_safe", "tests/test_b.py::test_b[y]"}
+    ran = {"tests/test_a.py::test_safe", "tests/test_a.py::test_fast", "tests/test_b.py::test_b[y]"}
     assert read_outcomes(tmp_path / "results").keys() == ran
 
 

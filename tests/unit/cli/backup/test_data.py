@@ -53,7 +53,7 @@ BACKUP_NAME = r"\d{8}-\d{6}-\d{3}"
 VOLATILE = (
     BACKUP_NAME,
     r"(?<=@)[\w.:<>/]+|127\.0\.0\.1[\w:<>/]*",
-    r"\b(?!99\b)\d+(\.\d+)*\b",
+    r"\b(?!99\b)\d+(\.\d+)*(-(dev|rc)\d+)?\b",
 )
 """Masks for backup names, database addresses, sizes and versions."""
 ODD_KEY = f"raw/März 100% +{'x' * 150}.csv"

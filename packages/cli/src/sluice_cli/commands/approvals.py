@@ -68,7 +68,7 @@ def approve(  # noqa: PLR0913, PLR0917 - each is an option of the command
     role: RoleOption,
     reason: ReasonOption,
     expires: Annotated[
-        str | None, typer.Option(metavar="DURATION", help="how long it is valid, such as 720h")
+        str | None, typer.Option(metavar="DURATION", help="how long it is valid, such as 30d")
     ] = None,
     stable: StableOption = False,
     digest: DigestOption = "",
