@@ -42,5 +42,6 @@ jobs:
         run: tools/release/push "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       - name: Create the release
         run: |
-          gh release create "$GITHUB_REF_NAME" build/wheel/*.whl build/chart/*.tgz --verify-tag \
+          case $GITHUB_REF_NAME in *-*) early=true ;; *) early=false ;; esac
+          gh release create "$GITHUB_REF_NAME" build/wheel/*.whl build/chart/*.tgz --verify-tag --prerelease="$early" \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."

@@ -21,6 +21,7 @@ without `Error`: `ConflictError` has the code `Conflict`.
 
 A failed training step has two codes: its cause, and the class of that cause. `sluice train` prints
 both, as in `[TooManyQuarantined] [Contract]`. In Python, they are `cause_code` and `code`.
+A run in Kubeflow only has the code `RunFailed`. The log of its step has a line `Error code: CAUSE`.
 
 | Code | Meaning |
 | --- | --- |

@@ -53,7 +53,8 @@ def run_task(
             else:
                 outcome[kind] = value
     if error := outcome.get("error"):
-        message = f"{_hide(error['message'], secrets)} [{error['code']}]"
+        codes = dict.fromkeys((error.get("cause_code") or error["code"], error["code"]))
+        message = _hide(error["message"], secrets) + "".join(f" [{code}]" for code in codes)
         raise TaskError(
             message,
             code=error["code"],

@@ -17,7 +17,13 @@ from sluice_components.model_file import find_code
 
 NEEDED_TO_PREDICT: Final = ("scikit-learn", "pandas", "numpy", "cloudpickle")
 """The libraries that are required to load a model, in addition to a loader."""
-OUR_SOURCE: Final = ("sluice_components", "sluice_features", "sluice_package", "sluice_topics")
+OUR_SOURCE: Final = (
+    "sluice_base",
+    "sluice_components",
+    "sluice_features",
+    "sluice_package",
+    "sluice_topics",
+)
 
 
 def pinned_requirements(model: Any = None) -> tuple[str, ...]:

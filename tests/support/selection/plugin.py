@@ -15,6 +15,7 @@ LATE = "the run has no time left for this variant"
 _RESULTS = os.environ.pop("TEST_RESULTS", "")
 _CATALOG = pytest.StashKey[Catalog]()
 _OMITTED = pytest.StashKey[bool]()
+_deselected: list[str] = []
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -73,7 +74,20 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
             results.write(f"{outcome} {speed} {report.nodeid}\n")
 
 
+def pytest_deselected(items: list[pytest.Item]) -> None:
+    _deselected.extend(item.nodeid for item in items)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: object) -> None:
+    _deselected.extend(getattr(node, "workeroutput", {}).get("deselected", ()))
+
+
 def pytest_sessionfinish(session: pytest.Session) -> None:
+    getattr(session.config, "workeroutput", {})["deselected"] = _deselected
+    if _RESULTS:
+        with Path(_RESULTS).open("a", encoding="utf-8") as results:
+            results.writelines(f"deselected - {one}\n" for one in set(_deselected))
     is_empty = session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED
     if is_empty and session.config.option.no_variants and session.config.stash.get(_OMITTED, False):
         session.exitstatus = pytest.ExitCode.OK

@@ -9,7 +9,12 @@ from support.selection.catalog import Catalog, matches
 def read_outcomes(file: Path, *, with_fast: bool = True) -> dict[str, str]:
     """Return the outcome of each test in the file that `plugin.py` writes."""
     lines = (line.split(" ", 2) for line in file.read_text(encoding="utf-8").splitlines())
-    return {test: outcome for outcome, speed, test in lines if with_fast or speed != "fast"}
+    outcomes: dict[str, str] = {}
+    for outcome, speed, test in lines:
+        # each tier deselects the tests of the others
+        if (with_fast or speed == "slow") and not (outcome == "deselected" and test in outcomes):
+            outcomes[test] = outcome
+    return outcomes
 
 
 def list_unproven(catalog: Catalog, outcomes: Mapping[str, str]) -> Iterator[str]:
@@ -29,6 +34,7 @@ def list_omitted(
     variants = [(catalog.find_variant(test), outcome) for test, outcome in outcomes.items()]
     for variant in catalog.seconds:
         found = {outcome for owner, outcome in variants if owner == variant}
-        if not found or "late" in found:
-            extent = "in part" if found - {"late"} else "omitted"
+        ran = found & {"passed", "failed"}
+        if not ran or "late" in found:
+            extent = "in part" if ran else "omitted"
             yield f"{extent}{', affected' if variant in affected else ''}: {variant}"

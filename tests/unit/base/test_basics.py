@@ -10,6 +10,8 @@ from sluice_base.errors import InvalidValueError
 from sluice_base.masking import hide_passwords
 from sluice_base.times import format_micro_timestamp, format_timestamp, parse_timestamp
 from sluice_components.project import field_types
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.url import open_ledger
 from sluice_package.errors import DifferentContentError
 from sluice_pipelines.errors import PipelineFailedError
 
@@ -59,6 +61,24 @@ def test_a_text_without_a_zone_is_not_a_timestamp(text):
 
 def test_a_short_key_in_an_address_is_hidden():
     assert hide_passwords("https://api.example/t?key=abc") == "https://api.example/t?key=***"
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql+psycopg//ann:sesame@db:5432/x",
+        "postgresql:///ann:sesame@db/x",
+        "pg://ann:12/sesame@db/x",
+        "ann:sesame@ledger",
+        "sesame@ledger:8080",
+        "pg://db/x?password=sesame",
+    ],
+)
+def test_the_error_about_a_malformed_ledger_url_has_no_password(url):
+    with pytest.raises(LedgerError) as raised:
+        open_ledger(url)
+    assert raised.value.code == "InvalidLedgerUrl"
+    assert "sesame" not in str(raised.value)
 
 
 def test_another_hint_keeps_the_rest_of_an_error():

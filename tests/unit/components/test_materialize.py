@@ -49,7 +49,7 @@ def test_one_fill_records_the_key_names_of_all_users_of_a_view(tmp_path):
 
 
 def test_caches_and_lineages_depend_on_the_code_that_computes_features():
-    others = ["sluice_components", "sluice_package", "sluice_topics"]
+    others = ["sluice_base", "sluice_components", "sluice_package", "sluice_topics"]
     assert source_digest() == source_digest([*others, "sluice_features"]) != source_digest(others)
 
 

@@ -148,15 +148,17 @@ def run_toy(root, *runs):
     for options in runs:
         command = [sys.executable, "-m", "pytest", "-p", "support.selection.plugin", *options]
         subprocess.run(command, cwd=root, env=os.environ | variables, check=True)
-    catalog, slow = Catalog.read(root), read_outcomes(root / "results", with_fast=False)
-    return [*list_unproven(catalog, slow), *list_omitted(catalog, slow, ["tests/test_a.py"])]
+    catalog, outcomes = Catalog.read(root), read_outcomes(root / "results")
+    slow = read_outcomes(root / "results", with_fast=False)
+    return [*list_unproven(catalog, outcomes), *list_omitted(catalog, slow, ["tests/test_a.py"])]
 
 
 def test_a_guarantee_runs_although_its_variant_is_omitted(tmp_path):
     omitted = ["omitted, affected: tests/test_a.py", "omitted: tests/test_b.py*[x]"]
     assert run_toy(tmp_path, ["--no-variants"]) == omitted
     ran = {"tests/test_a.py::test_safe", "tests/test_a.py::test_fast", "tests/test_b.py::test_b[y]"}
-    assert read_outcomes(tmp_path / "results").keys() == ran
+    outcomes = read_outcomes(tmp_path / "results")
+    assert {test for test, outcome in outcomes.items() if outcome == "passed"} == ran
 
 
 def test_a_variant_counts_only_if_it_ran_in_time(tmp_path):
@@ -165,9 +167,15 @@ def test_a_variant_counts_only_if_it_ran_in_time(tmp_path):
     assert report == ["omitted: tests/test_b.py*[x]"]
 
 
-def test_a_deselected_guarantee_is_not_proven(tmp_path):
-    report = run_toy(tmp_path, ["-k", "not safe"])
-    assert report == ["NOT PROVEN: It is safe: tests/test_a.py::test_safe did not run"]
+@pytest.mark.parametrize("workers", [[], ["-p", "xdist.plugin", "-n", "1"]], ids=["alone", "xdist"])
+def test_a_deselected_guarantee_is_not_proven(tmp_path, workers):
+    report = run_toy(tmp_path, ["-k", "not safe", *workers])
+    assert report == ["NOT PROVEN: It is safe: tests/test_a.py::test_safe deselected"]
+
+
+def test_a_guarantee_that_was_not_collected_is_not_proven(tmp_path):
+    report = run_toy(tmp_path, ["tests/test_b.py"])
+    assert report[0] == "NOT PROVEN: It is safe: tests/test_a.py::test_safe did not run"
 
 
 @pytest.mark.parametrize("outcome", ["failed", "skipped"])

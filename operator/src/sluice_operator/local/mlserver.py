@@ -1,4 +1,4 @@
-"""Configures a model server: MLServer with the runtime from `serving/`."""
+"""Configures a model server: MLServer with the runtime from `sluice-serving`."""
 
 import json
 from dataclasses import dataclass
@@ -53,7 +53,7 @@ class Runtime(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MlServerRuntime:
-    """MLServer in the virtual environment of `serving/`, see docs/reference/model-server.md."""
+    """MLServer in the environment of `sluice-serving`, see docs/reference/model-server.md."""
 
     python: Path
     """The interpreter of that environment, which must not be mixed with other environments."""

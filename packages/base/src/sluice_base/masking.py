@@ -140,6 +140,14 @@ def hide_passwords(text: str) -> str:
     return hide_parameters(hide_logins(text), any_value="://" in text)
 
 
+def hide_invalid_address(address: str) -> str:
+    """Hide all that can be a login in an address that is too malformed to be recognized."""
+    before, at, rest = address.rpartition("@")
+    scheme = re.match(r"([\w+.-]+://)?", before)
+    assert scheme is not None
+    return hide_parameters(f"{scheme[0]}{HIDDEN}@{rest}" if at else address, any_value=True)
+
+
 def find_login(address: str) -> Login | None:
     """Return the user information of a value that is one address or path."""
     logins = [*_iter_url_logins(address), *_iter_leading_logins(address)]

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from sluice_base.masking import hide_passwords
+from sluice_base.masking import hide_invalid_address
 
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
@@ -52,7 +52,7 @@ def _open_backend(url: str) -> Ledger:
     path = find_sqlite_file(url)
     if path is None:
         raise LedgerError(
-            f"invalid ledger URL {hide_passwords(url)!r}: expected sqlite:///PATH,"
+            f"invalid ledger URL {hide_invalid_address(url)!r}: expected sqlite:///PATH,"
             " http://HOST:PORT or postgresql+psycopg://USER@HOST/DATABASE, for example"
             " sqlite:///ledger.db, or sqlite:////srv/sluice/ledger.db for an absolute path",
             code="InvalidLedgerUrl",

@@ -98,7 +98,7 @@ def format_versions(package: ModelPackage) -> str:
     made = _load_sklearn_flavour(package).get("sklearn_version", "an unknown version")
     return (
         f"it was trained with scikit-learn {made} and is served with {version('scikit-learn')}:"
-        " train and package it with the versions in serving/uv.lock"
+        " train and package it with the versions in packages/serving/uv.lock"
     )
 
 

@@ -26,7 +26,7 @@ class Settings:
     deployment: str
     """The name of the SeldonDeployment, which is also the model name in the worker."""
     worker_python: Path
-    """The Python interpreter of the `serving/` environment."""
+    """The Python interpreter of the `sluice-serving` environment."""
     termination_log: Path = Path(TERMINATION_LOG)
     """The file from which Kubernetes reads why a container exited."""
 
@@ -47,7 +47,7 @@ class Settings:
         if not os.access(python, os.X_OK) or python.is_dir():
             raise StartError(
                 f"{WORKER_PYTHON} is {str(python)!r}, which is not executable; set it to the"
-                " Python interpreter of serving/",
+                " Python interpreter of sluice-serving",
                 code="InvalidWorkerPython",
             )
         return cls(

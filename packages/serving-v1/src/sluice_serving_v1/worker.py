@@ -1,4 +1,4 @@
-"""The worker: MLServer with the `serving/` runtime, in its own environment, on loopback only.
+"""The worker: MLServer with the `sluice-serving` runtime, in its own environment, on loopback only.
 
 Models are pickled with numpy 2 and the scikit-learn version of the training lock file, which
 conflict with seldon-core 1.17. The standard serving runtime therefore runs in a separate process.

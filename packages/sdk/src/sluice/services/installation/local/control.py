@@ -136,7 +136,7 @@ def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:
     except ExternalError as error:
         if other := _wait_for_endpoint(home):  # another process started it at the same time
             return other
-        if port or error.cause_code != "PortTaken":
+        if port or error.params.get("cause") != "PortTaken":
             raise
         endpoint = start(home.root, PortPool().acquire(), workspace)
     inform(f"Sluice is running at {endpoint.url} (pid {endpoint.pid})")
@@ -278,7 +278,7 @@ def wait_until_listening(
             raise ExternalError(
                 f"Sluice failed to start:\n{log.last_lines()}",
                 code="StartFailed",
-                cause_code=log.find_code(),
+                params={"cause": log.find_code()},
             )
         if time.monotonic() > deadline:
             raise ExternalError(
