@@ -952,7 +952,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.5
@@ -988,7 +988,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1027,7 +1027,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1066,7 +1066,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1122,7 +1122,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1166,7 +1166,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1207,7 +1207,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1246,7 +1246,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 4.0
           cpuRequest: 1.0
@@ -1290,7 +1290,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.2.0
+        image: sluice-components:0.3.0-dev0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
