@@ -2,7 +2,7 @@
 
 import pytest
 from sluice.services.installation import kept_lists
-from sluice.services.installation.access import Access
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.kept_lists import KeptLists
 from sluice.services.installation.target import Target
 from sluice_kube.client import KubernetesClient
@@ -67,7 +67,7 @@ def set_owner(client, name, owner):
 
 
 def refresh(plane, user, kept, *, is_refresh=True):
-    access = Access(Target(kubeconfig=plane.kubeconfig_for(user)))
+    access = choose_installation(Target(kubeconfig=plane.kubeconfig_for(user))).open_access()
     access.share_lists(kept, is_refresh=is_refresh)
     return access.list_objects(MODEL_DEPLOYMENT, SHOP)
 

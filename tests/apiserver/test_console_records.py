@@ -8,7 +8,7 @@ from functools import partial
 from zipfile import ZipFile
 
 import pytest
-from sluice.services.installation.access import share_login
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Backends, Target
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
@@ -45,7 +45,7 @@ def fill(ledger, namespace: str) -> None:
 def open_in_role(plane, backends: Backends, role: str):
     user = f"{role}-of-shop@example.com"
     grant(plane, user, f"sluice-{role}", OWN)
-    with share_login(Target(kubeconfig=plane.kubeconfig_for(user))) as target:
+    with choose_installation(Target(kubeconfig=plane.kubeconfig_for(user))).share_login() as target:
         login = SecretLogin(Target(session=replace(target.session, backends=backends)))
         with serve_app(create_app(login), login.secret, 0) as url:
             options = {"follow_redirects": True, "timeout": 60, "trust_env": False}

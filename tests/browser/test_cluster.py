@@ -13,7 +13,8 @@ from zipfile import ZipFile
 import httpx
 import pytest
 from playwright.sync_api import expect
-from sluice.services.installation.access import VIEW_DEPLOYMENTS, Access, share_login
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Backends, Target
 from sluice_console.__main__ import build_app
@@ -358,7 +359,9 @@ def test_the_consoles_ledger_client_stays_in_the_namespace(site, plane, ledger):
         registry="",
         feature_stores={},
     )
-    with share_login(Target(kubeconfig=plane.kubeconfig_for(GUEST), namespace="shop")) as shared:
+    with choose_installation(
+        Target(kubeconfig=plane.kubeconfig_for(GUEST), namespace="shop")
+    ).share_login() as shared:
         target = replace(shared, session=replace(shared.session, backends=backends))
         with open_named_ledger(target, None, "audit") as log:
             assert {one.namespace for one in log.read_audit(AuditQuery()).entries} == {"shop"}
@@ -383,7 +386,9 @@ def read_through_port_forwards(ledger, folder):
         cluster = ForwardedInstallation(api=api, folder=folder)
         cluster.install(build_objects())
         cluster.connect("sluice-ledger", ledger.url)
-        with share_login(Target(kubeconfig=api.write_kubeconfig(), namespace="shop")) as shared:
+        with choose_installation(
+            Target(kubeconfig=api.write_kubeconfig(), namespace="shop")
+        ).share_login() as shared:
             variables = dict(os.environ)
             return list(threads.map(read, [shared] * 6)), api.requests
 
@@ -396,7 +401,7 @@ def test_threads_read_the_ledger_through_port_forwards_without_changing_variable
 
 
 def test_rights_on_named_objects_and_single_kinds_count(site, plane):
-    access = Access(Target(kubeconfig=plane.kubeconfig_for(NARROW)))
+    access = choose_installation(Target(kubeconfig=plane.kubeconfig_for(NARROW))).open_access()
     assert access.find_denial(VIEW_DEPLOYMENTS, "bank", "churn") == ""
     assert "get modeldeployments" in access.find_denial(VIEW_DEPLOYMENTS, "bank", SECRET)
     with pytest.raises(NotFoundError):
@@ -408,7 +413,7 @@ def test_rights_on_named_objects_and_single_kinds_count(site, plane):
 
 
 def test_a_user_with_rights_everywhere_is_offered_the_namespaces_with_deployments(site, plane):
-    access = Access(Target(kubeconfig=plane.kubeconfig_for(ADMIN)))
+    access = choose_installation(Target(kubeconfig=plane.kubeconfig_for(ADMIN))).open_access()
     assert access.namespaces == ("bank", "shop", "shop-staging")
     assert len(access.list_objects(MODEL_DEPLOYMENT)) == 4
 

@@ -5,7 +5,7 @@ from base64 import b64decode
 
 import httpx
 import pytest
-from sluice.services.installation.cluster.services import connect
+from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.target import Target
 from sluice_kube.resources import SECRET
 from support.charts.helm import profile, rendered

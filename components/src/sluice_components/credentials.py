@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
+from sluice_base.environment import set_variables
 from sluice_base.masking import (
     VARIABLE,
     find_login,
@@ -41,7 +42,7 @@ def read_secret_files() -> None:
     for name in IN_FILES:
         path = os.environ.get(f"{name}_FILE")
         if path:
-            os.environ[name] = _content(path, name)
+            set_variables({name: _content(path, name)})
 
 
 def find_variables(text: str) -> tuple[str, ...]:

@@ -4,7 +4,6 @@ MLflow's tools register references as well as locations: `models:/NAME/3` for a 
 for a logged model, and `runs:/ID/PATH` for the artifacts of a run.
 """
 
-import os
 import re
 import sys
 import threading
@@ -16,6 +15,8 @@ from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, cast
+
+from sluice_base.environment import NO_TELEMETRY, override_variables, set_defaults
 
 from sluice_components.credentials import read_secret_files
 from sluice_components.errors import RegistrationError
@@ -33,7 +34,7 @@ from sluice_components.registry_address import (
 REFERENCES: Final = ("models:", "runs:")
 """The schemes of sources that only a registry or a tracking server can resolve."""
 MLFLOW_DEFAULTS: Final = {
-    "MLFLOW_DISABLE_TELEMETRY": "true",
+    **NO_TELEMETRY,
     "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR": "false",
     "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT": "true",
 }
@@ -49,8 +50,7 @@ _registry_lock: Final = threading.RLock()
 
 def prepare_mlflow() -> None:
     """Configure MLflow and its store clients. Call this before importing MLflow."""
-    for name, value in MLFLOW_DEFAULTS.items():
-        os.environ.setdefault(name, value)
+    set_defaults(MLFLOW_DEFAULTS)
     # A notebook would show these warnings, which concern MLflow's own code and its progress bars.
     warnings.filterwarnings("ignore", "The ``noload`` loader", module="mlflow")
     warnings.filterwarnings("ignore", "IProgress not found", module="tqdm")
@@ -175,21 +175,15 @@ def _use_registry(uri: str) -> Iterator[None]:
     """Set the process-wide URIs, which MLflow uses for `models:` whatever a call passes."""
     found = find_addresses(uri)
     wanted = {TRACKING_URI: found.tracking, REGISTRY_URI: found.registry}
-    before = {name: os.environ.get(name) for name in wanted}
     # `mlflow.set_registry_uri` and `set_tracking_uri` override the environment, and no getter
     # distinguishes an explicit value from the default.
     modules = {name: import_module(path) for name, path in _GLOBALS.items()}
     stated = {name: getattr(module, name) for name, module in modules.items()}
     try:
-        os.environ.update({name: to_mlflow_uri(value) for name, value in wanted.items()})
         for name, module in modules.items():
             setattr(module, name, None)
-        yield
+        with override_variables({name: to_mlflow_uri(value) for name, value in wanted.items()}):
+            yield
     finally:
         for name, module in modules.items():
             setattr(module, name, stated[name])
-        for name, value in before.items():
-            if value is None:
-                os.environ.pop(name, None)
-            else:
-                os.environ[name] = value

@@ -6,6 +6,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from sluice_base.environment import set_defaults
 from sluice_base.masking import hide_passwords
 
 from sluice_components.errors import SourceError
@@ -94,8 +95,7 @@ def disable_extra_checksums() -> None:
     Source: `request_checksum_calculation` in botocore's `configprovider`
     """
     if any(os.environ.get(name) for name in ENDPOINTS) or _has_profile_endpoint():
-        for name, value in CHECKSUM_DEFAULTS.items():
-            os.environ.setdefault(name, value)
+        set_defaults(CHECKSUM_DEFAULTS)
 
 
 def _open_session() -> Any:

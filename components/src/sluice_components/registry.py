@@ -2,7 +2,6 @@
 
 import contextlib
 import logging
-import os
 import re
 import sqlite3
 import sys
@@ -13,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
+from sluice_base.environment import override_defaults
 from sluice_base.masking import hide_passwords
 from sluice_package.private_folder import OWNER_ONLY
 from typing_extensions import override
@@ -187,18 +187,9 @@ def _name_credentials(uri: str) -> str:
     return "MLFLOW_TRACKING_USERNAME and MLFLOW_TRACKING_PASSWORD, or MLFLOW_TRACKING_TOKEN"
 
 
-@contextlib.contextmanager
-def _short_timeouts() -> Iterator[None]:
+def _short_timeouts() -> contextlib.AbstractContextManager[None]:
     """Detect an unavailable registry in seconds. By default, MLflow retries for 4 minutes."""
-    given = {name: os.environ.get(name) for name in _SHORT_TIMEOUTS}
-    os.environ.update(
-        {name: value for name, value in _SHORT_TIMEOUTS.items() if given[name] is None}
-    )
-    try:
-        yield
-    finally:
-        for name in (name for name, value in given.items() if value is None):
-            os.environ.pop(name, None)
+    return override_defaults(_SHORT_TIMEOUTS)
 
 
 def _root_cause(wrong: BaseException) -> str:

@@ -77,6 +77,7 @@ def make_again(
     base: Path,
     on_progress: OnProgress = lambda _: None,
     ledgers: tuple[str, ...] = (),
+    ledger: str = "",
 ) -> Verification:
     """Reproduce a model step by step, until a result differs from the recorded one.
 
@@ -85,13 +86,14 @@ def make_again(
         base: Folder that its project file was in; its sources are relative to it.
         on_progress: Called whenever a step changes.
         ledgers: The local ledgers whose erasure lists apply in addition to the default one.
+        ledger: The URL of a cluster's ledger, for its reviewed rows and its erasure list.
 
     Raises:
         RecordError: The lineage does not record how the model was trained.
     """
     with TemporaryDirectory(prefix="sluice-verify-") as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # already reported during the original training
-        remake = _Remake(recorded, base, Path(folder), ledgers)
+        remake = _Remake(recorded, base, Path(folder), ledgers, ledger)
         with hide_progress():
             step, differences = _find_first_difference(remake, on_progress)
     return Verification(
@@ -107,11 +109,19 @@ class _Remake:
     """Reproduces a model. Each step method runs its step and yields the differences."""
 
     def __init__(
-        self, recorded: ModelPackage, base: Path, folder: Path, ledgers: tuple[str, ...]
+        self,
+        recorded: ModelPackage,
+        base: Path,
+        folder: Path,
+        ledgers: tuple[str, ...],
+        ledger: str,
     ) -> None:
         self._recorded, self._base, self._folder = recorded, base.absolute(), folder
         self._project = read_project(recorded)
-        self._privacy = privacy.plan_privacy(self._project, ledgers)
+        self._ledger = ledger
+        self._privacy = privacy.plan_privacy(
+            self._project, (*ledgers, ledger) if ledger else ledgers
+        )
         self._data: Mapping[str, Any] = recorded.lineage.get("data", {})
         self._arguments = _build_arguments(self._project, is_large=SAMPLE_KEY in self._data)
         self._commit: str = recorded.lineage.get("code", {}).get("commit", "")
@@ -260,6 +270,10 @@ class _Remake:
 
     def _add_reviews(self, plan: ReviewPlan) -> Iterator[str]:
         """Add the originally reviewed rows, with their current values from the ledger."""
+        reviewed = plan.reviewed.model_copy(
+            update={"ledger": plan.reviewed.ledger or self._ledger or None}
+        )
+        plan = plan.model_copy(update={"reviewed": reviewed})
         then = ReviewReport.model_validate(self._data.get(REPORT_KEY, {}))
         train = self._path("train")
         paths = {"rows": train, "holdout": self._path("holdout"), "train": train}

@@ -18,7 +18,7 @@ import yaml
 from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.installation.cluster.objects import LAST_APPLIED
-from sluice.services.installation.cluster.services import connect
+from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.model_registry import tracking_uri

@@ -37,7 +37,7 @@ def test_a_full_disk_is_reported_with_a_remedy():
 
 def test_a_partly_stored_file_reports_its_progress(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("sluice.services.labels.file_submission.BATCH", 2)
-    monkeypatch.setattr("sluice.services.installation.ledger_access.open_ledger", SmallLedger)
+    monkeypatch.setattr("sluice.services.installation.local.ledger.open_ledger", SmallLedger)
     (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
     target = Target(home=tmp_path, is_home_given=True)
     with pytest.raises(StoreError):

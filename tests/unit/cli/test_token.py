@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
+from sluice.services.installation.local.router import find_router
 from sluice.services.installation.target import Target
-from sluice.services.serving.served_model import find_router
 from sluice.services.serving.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock

@@ -9,9 +9,9 @@ import pytest
 from sluice.errors import InvalidInputError
 from sluice.services.approvals.attestations import open_stored
 from sluice.services.features.inventory import ModelReader, Scope
-from sluice.services.installation.access import Access
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.pod_sessions import PodSessions
-from sluice.services.installation.cluster.services import connect
+from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.namespace_finder import (
     MAX_RECHECKS,
@@ -69,7 +69,9 @@ def access(account):
         registry="http://mlflow.invalid",
         feature_stores={"shop": "valkey://store.invalid"},
     )
-    return Access(PodSessions(account, "shop", ["shop", "bank"], backends).use_token("a.b.c"))
+    return choose_installation(
+        PodSessions(account, "shop", ["shop", "bank"], backends).use_token("a.b.c")
+    ).open_access()
 
 
 def test_a_refresh_checks_a_bounded_number_of_namespaces_and_notices_changes():

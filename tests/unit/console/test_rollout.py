@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
-from sluice.services.installation.local.control import find_workspace
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.rollout_page import journal
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
@@ -131,7 +131,7 @@ def test_a_stopped_installation_shows_the_last_rollback_and_its_own_start_comman
     rollback, remedy = read_rollout_page(target, NAME).headline.details
     assert rollback.startswith("churn/2 was rolled back. Gate “errors” proved harm.")
     assert f"`sluice up --workspace models --home {target.home}`" in remedy
-    assert find_workspace(target) == Path("models")
+    assert choose_installation(target).find_workspace() == Path("models")
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from sluice._boundary import public
 from sluice._environment_defaults import DEFAULTS
 from sluice._options import warn_all
-from sluice.services.installation.environment import (
+from sluice_base.environment import (
     PROXY_BYPASS,
     override_variables,
     read_user_variables,

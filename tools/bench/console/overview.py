@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from uuid import uuid4
 
 from console_process import read_cpu, run_console
-from sluice.services.installation.cluster.services import log_in
+from sluice.services.installation.cluster_services import log_in
 from sluice.services.installation.target import Target
 from sluice_kube.client import build_path
 from sluice_kube.error_response import RequestInfo

@@ -5,7 +5,6 @@ environment give the same digest.
 """
 
 import json
-import os
 import shutil
 import warnings
 from collections.abc import Callable, Iterator
@@ -18,6 +17,7 @@ from typing import Final
 import pandas as pd
 import yaml
 from sklearn.exceptions import InconsistentVersionWarning
+from sluice_base.environment import NO_TELEMETRY, set_defaults
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract
@@ -104,7 +104,7 @@ def import_model(
         ModelImportError: The model cannot be loaded or understood, or its package differs from it.
         DataError: The sample cannot be read, or does not fit the model.
     """
-    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")  # before anything imports MLflow
+    set_defaults(NO_TELEMETRY)  # before anything imports MLflow
     to.mkdir(parents=True)
     try:
         # Libraries warn about the unusual rows that are used to probe the schema.

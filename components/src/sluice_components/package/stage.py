@@ -7,7 +7,6 @@ the same data, code, parameters and environment always give the same digest.
 import contextlib
 import importlib
 import logging
-import os
 import pickle
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -18,6 +17,7 @@ from typing import Any, Final
 import pandas as pd
 import pyarrow.parquet as pq
 from pydantic import TypeAdapter
+from sluice_base.environment import NO_TELEMETRY, set_defaults
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
@@ -145,7 +145,7 @@ def save_model(model: Any, contract: Contract, to: Path) -> None:
     verified before anything is unpickled.
     """
     # disable telemetry, which must happen before the import
-    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
+    set_defaults(NO_TELEMETRY)
     import mlflow.sklearn  # noqa: PLC0415
     from mlflow.models import Model  # noqa: PLC0415
 

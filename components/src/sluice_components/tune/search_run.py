@@ -2,7 +2,6 @@
 
 import contextlib
 import math
-import os
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,6 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import joblib
+from sluice_base.environment import override_variables
 from typing_extensions import override
 
 from sluice_components.environment import digest_json, environment, source_digest
@@ -141,12 +141,13 @@ def _start_workers(cores: int) -> Iterator[Executor]:
     if cores == 1:
         yield _SameProcess()
         return
-    before = {name: os.environ.get(name) for name in _ONE_THREAD}
-    os.environ |= _ONE_THREAD
     context = get_context(START_METHOD)
     context.set_forkserver_preload(["sluice_components.tune.trial"])
     try:
-        with ProcessPoolExecutor(cores, mp_context=context) as workers:
+        with (
+            override_variables(_ONE_THREAD),
+            ProcessPoolExecutor(cores, mp_context=context) as workers,
+        ):
             yield workers
     except BrokenProcessPool as error:
         raise TrainingError(
@@ -155,11 +156,6 @@ def _start_workers(cores: int) -> Iterator[Executor]:
             "`cpu_limit` in a cluster",
             code="SearchProcessKilled",
         ) from error
-    finally:
-        for name, value in before.items():
-            del os.environ[name]
-            if value is not None:
-                os.environ[name] = value
 
 
 class _SameProcess(Executor):

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from copy import copy
 from typing import Any, Final, Self
 
+from sluice_base.text import get_text
+
 CODE_MARK: Final = "Error code: "
 """The start of the log line with which a process passes the code of its error to its parent."""
 
@@ -11,7 +13,8 @@ CODE_MARK: Final = "Error code: "
 class CodedError(Exception):
     """An error that callers can inspect without parsing its message.
 
-    The message is the problem, followed by the hint.
+    The message is the problem, followed by the hint. Either is a `Text` if it names a command or an
+    option.
 
     Attributes:
         code: A stable identifier of the cause. Defaults to the class name without `Error`.
@@ -32,16 +35,22 @@ class CodedError(Exception):
         super().__init__(*args)
         self.code = code or type(self).__name__.removesuffix("Error")
         self.cause_code = cause_code or self.code
-        self.problem = str(self)
+        self.problem = get_text(self)
         self.hint = hint
         self.params = dict(params or {})
         if hint:
-            self.args = (f"{self.problem}; {hint}",)
+            self.args = (self.problem + "; " + hint,)
 
     def with_hint(self, hint: str) -> Self:
         """Return a copy with another hint, for a caller that knows a better remedy."""
         other = copy(self)
-        other.hint, other.args = hint, (f"{self.problem}; {hint}",)
+        other.hint, other.args = hint, (self.problem + "; " + hint,)
+        return other
+
+    def with_prefix(self, prefix: str) -> Self:
+        """Return a copy whose problem starts with a prefix, such as the name of a file."""
+        other = copy(self)
+        other.problem, other.args = prefix + self.problem, (prefix + get_text(self),)
         return other
 
     def __reduce__(self) -> tuple[Any, ...]:  # type: ignore[explicit-override]  # needs Python 3.12

@@ -13,7 +13,7 @@ from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 if TYPE_CHECKING:
-    from sluice.services.installation.registry_access import Registry
+    from sluice.services.installation.registry import Registry
 
 
 def verify_and_print(

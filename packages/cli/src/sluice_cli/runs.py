@@ -8,7 +8,7 @@ import typer
 from rich.markup import escape
 from rich.table import Table
 from sluice.errors import SluiceError
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.text import format_count
 from sluice.services.training.runs import (

@@ -8,7 +8,7 @@ from typing import Final
 
 import uvicorn
 from sluice.services.installation.cluster.pod_sessions import PodSessions
-from sluice.services.installation.registry_access import find_user_registry
+from sluice.services.installation.registry import find_user_registry
 from sluice.services.installation.target import Backends
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from starlette.responses import PlainTextResponse

@@ -8,6 +8,7 @@ from http import HTTPStatus
 from typing import Final
 
 from sluice.services.installation.access import Access, is_login_rejected
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.pod_sessions import PodSessions
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from starlette.requests import Request
@@ -52,7 +53,7 @@ class FrontLogin:
         return access
 
     def _admit(self, token: str) -> Access:
-        access = Access(self._sessions.use_token(token))
+        access = choose_installation(self._sessions.use_token(token)).open_access()
         try:
             access.authenticate()
         except KNOWN_ERRORS as error:
@@ -84,7 +85,7 @@ class ImpersonatingLogin(FrontLogin):
     @override
     def _admit(self, token: str) -> Access:
         user, groups = map_identity(self._verifier.verify(token), self._impersonation)
-        access = Access(self._sessions.impersonate(user, groups))
+        access = choose_installation(self._sessions.impersonate(user, groups)).open_access()
         access.authenticate()
         return access
 

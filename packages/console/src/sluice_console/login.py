@@ -7,6 +7,7 @@ from http import HTTPStatus
 from typing import Final, Protocol
 
 from sluice.services.installation.access import Access
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
@@ -76,7 +77,7 @@ class SecretLogin:
                 "Open the complete address that the console printed when it started. The address"
                 f" changes each time you run `{self._command}`.",
             )
-        access = Access(self._target)
+        access = choose_installation(self._target).open_access()
         if self._user:
             access.user = self._user
         return access

@@ -10,7 +10,7 @@ from typing import Final
 
 import uvicorn
 from sluice.errors import InvalidInputError
-from sluice.services.installation.access import share_login
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from starlette.types import ASGIApp
 
@@ -42,7 +42,7 @@ def serve_console(target: Target, port: int | None = None) -> Iterator[str]:
         InvalidInputError: The requested port is not available.
         ClusterError: The kubeconfig is not usable.
     """
-    with share_login(target) as shared:
+    with choose_installation(target).share_login() as shared:
         login = SecretLogin(shared)
         with serve_app(create_app(login), login.secret, port) as address:
             yield address

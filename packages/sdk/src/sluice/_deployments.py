@@ -141,14 +141,13 @@ class Deployments(ClientBase):
         """
         from sluice.services.approvals.attach import attach_to_deployments
         from sluice.services.installation.choice import choose_installation
-        from sluice.services.installation.local import control as local
         from sluice.services.messages.notices import inform
         from sluice.services.rollouts.waiting import find_desired
 
         (wanted, file), target = _load(manifest), self._target
         installation, base = choose_installation(target), file.parent if file else Path.cwd()
-        if wanted.deployments and not target.is_cluster:
-            local.check_workspace(target.home, self._workspace)
+        if wanted.deployments:
+            installation.check_workspace(self._workspace)
         announce = inform if target.is_cluster else lambda _: None
         target = installation.apply(
             wanted, source=str(file or "manifest"), base=base, on_applied=announce

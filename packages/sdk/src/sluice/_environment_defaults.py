@@ -8,11 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from sluice_base.environment import SharedContext, set_variables
 from sluice_components.credentials import IN_FILES
 from sluice_components.model_source import MLFLOW_DEFAULTS
 from sluice_components.object_store import CHECKSUM_DEFAULTS
-
-from sluice.services.installation.environment import SharedContext
 
 DEFAULTS: Final = MLFLOW_DEFAULTS | CHECKSUM_DEFAULTS
 """The values that Sluice sets on first use of a library."""
@@ -27,7 +26,7 @@ def _remove_defaults() -> Iterator[None]:
         for name in unset:
             is_from_file = name in IN_FILES and os.environ.get(f"{name}_FILE")
             if is_from_file or os.environ.get(name) == DEFAULTS.get(name):
-                os.environ.pop(name, None)
+                set_variables({name: None})
 
 
 TEMPORARY_DEFAULTS: Final = SharedContext(_remove_defaults)

@@ -20,8 +20,9 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, Final
 
+from sluice_base.environment import read_user_variables
+
 from sluice.errors import SluiceError
-from sluice.services.installation.environment import read_user_variables
 from sluice.services.messages.notices import inform, warn
 
 IDLE_SECONDS: Final = 15 * 60

@@ -11,6 +11,7 @@ from multiprocessing.connection import Connection
 from queue import SimpleQueue
 from typing import Any
 
+from sluice_base.environment import NO_TELEMETRY, set_defaults, set_variables
 from sluice_pipelines.module_runner import (
     PATIENT_THREADS,
     SHARED_LIBRARIES,
@@ -28,8 +29,7 @@ _SENDING = threading.Lock()
 def serve(descriptor: int) -> None:
     """Run the calls that arrive on a socket, until an interrupt or the end of the caller."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    os.environ.setdefault(*PATIENT_THREADS)
-    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
+    set_defaults(dict([PATIENT_THREADS]) | NO_TELEMETRY)
     connection = Connection(descriptor)
     os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional-only argument
     # A fork that kept the socket would hide the death of this process from the caller.
@@ -46,7 +46,8 @@ def serve(descriptor: int) -> None:
         threading.Thread(target=_receive, args=(connection, calls), daemon=True).start()
         while True:
             function, arguments, variables = calls.get()
-            _change_variables(first[2], variables)
+            removed = dict.fromkeys(first[2].keys() - variables.keys())
+            set_variables(removed | dict(variables.items() - first[2].items()))
             first = (function, arguments, variables)
             send(*_call(function, [*arguments, *extra]))
     os._exit(0)  # the interpreter would take a second to collect all libraries
@@ -68,12 +69,6 @@ def _receive(connection: Connection, calls: "SimpleQueue[Any]") -> None:
         while True:
             calls.put(connection.recv())
     os.killpg(0, signal.SIGINT)
-
-
-def _change_variables(before: dict[str, str], now: dict[str, str]) -> None:
-    for name in before.keys() - now.keys():
-        os.environ.pop(name, None)
-    os.environ.update(now.items() - before.items())
 
 
 def _call(function: str, arguments: list[Any]) -> tuple[str, Any]:

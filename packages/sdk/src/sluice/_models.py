@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     import pandas as pd
     from sluice_components.registry import RegisteredVersion
 
-    from sluice.services.installation.registry_access import Registry
+    from sluice.services.installation.registry import Registry
     from sluice.services.predict.settings import ModelSettings
 
 ModelReference = ModelVersion | PathLike

@@ -8,6 +8,8 @@ from inspect import signature
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.environment import set_variables
+
 from sluice._boundary import public
 from sluice._client import Client
 from sluice._options import require_text
@@ -129,7 +131,7 @@ def _parse_request(line: bytes) -> Plain:
 def _run(request: Plain) -> Plain:
     if directory := request.get("directory"):
         os.chdir(Path(directory).expanduser())
-    os.environ.update(request.get("secrets", {}))
+    set_variables(request.get("secrets", {}))
     return _TASKS[request["task"]](_TaskClient(**request.get("client", {})), **request["arguments"])
 
 

@@ -1,13 +1,13 @@
 """Loads and calls a model with its own library, which is imported on demand."""
 
 import json
-import os
 from contextlib import nullcontext
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
 import pandas as pd
+from sluice_base.environment import NO_TELEMETRY, set_defaults
 
 from sluice_package.imported.description import Format, Storage
 from sluice_package.imported.own_modules import OwnModules
@@ -59,8 +59,7 @@ def _load(path: Path, storage: Storage) -> Any:
         case Format.ONNX:
             return open_session(path.read_bytes())
         case Format.PYFUNC:
-            os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
-            os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")
+            set_defaults(NO_TELEMETRY | {"ORT_DISABLE_TELEMETRY": "1"})
             return import_module("mlflow.pyfunc").load_model(str(path), suppress_warnings=True)
 
 

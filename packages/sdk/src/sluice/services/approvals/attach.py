@@ -8,11 +8,10 @@ from sluice_core.api.attestation import AttestationSpec, ModelAttestation
 from sluice_kube.errors import ClusterError, ForbiddenError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_alias
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import create_record, list_policies
-from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
@@ -69,8 +68,9 @@ def build_from_package(target: Target, model: Model, workspace: Path) -> list[At
     from sluice.services.approvals.attestations import build_attestations  # noqa: PLC0415 - slow to import
     from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
-    endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
-    with open_registry(target, (endpoint and endpoint.workspace) or workspace, None) as registry:
+    with open_registry(
+        target, choose_installation(target).find_workspace(workspace), None
+    ) as registry:
         return build_attestations(model.uri, registry, model.digest)
 
 

@@ -25,9 +25,10 @@ from sluice_package.digest import MANIFEST
 from sluice_package.layout import LINEAGE, METRICS, OBJECTIVE
 from sluice_package.package import ModelPackage
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import create_record
-from sluice.services.installation.home import open_home
-from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import open_rollouts
 
@@ -116,8 +117,7 @@ def attest_model(target: Target, workspace: Path, model: str) -> list[str]:
 
 def submit_to(target: Target, specs: Iterable[AttestationSpec]) -> list[str]:
     """Submit attestations to an installation, whose state directory may not exist yet."""
-    if not target.is_cluster:
-        open_home(target.home).create()
+    choose_installation(target).create()
     return submit_attestations(open_rollouts(target), specs)
 
 

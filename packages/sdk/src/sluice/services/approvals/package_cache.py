@@ -7,12 +7,11 @@ from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec
-from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_version
 
 from sluice.errors import InvalidInputError, UnavailableError
 from sluice.services.approvals.attach import build_from_package
-from sluice.services.installation.local.control import find_endpoint, find_workspace
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.waiting import Model
 
@@ -42,8 +41,7 @@ def load_attestations(target: Target, uid: str, model: Model) -> list[Attestatio
             code="InvalidModelUri",
         )
     is_exact = model.digest or not parse_version(model.uri)
-    is_known = target.is_cluster or target.workspace
-    if not (is_exact or is_known or find_endpoint(Home(root=target.home))):
+    if not (is_exact or target.workspace or choose_installation(target).is_listening()):
         raise UnavailableError(  # another workspace could have another model with this number
             f"Sluice is not running, so the workspace that has {uri} is unknown. Start Sluice, or"
             " restart the console with `--workspace`.",
@@ -74,6 +72,8 @@ def _find_or_start(target: Target, uid: str, model: Model) -> tuple[float, _Read
 
 def _run(read: _Read, target: Target, model: Model) -> None:
     try:
-        read.set_result(build_from_package(target, model, find_workspace(target)))
+        read.set_result(
+            build_from_package(target, model, choose_installation(target).find_workspace())
+        )
     except Exception as error:  # noqa: BLE001 - raised again in the caller's thread
         read.set_exception(error)

@@ -200,9 +200,10 @@ def read_subject(place: Namespace, name: str, *, stable: bool) -> tuple[Object, 
     """
     body = place.wait_until(name, lambda now: stable or is_up_to_date(now))
     if not stable and not is_up_to_date(body):
-        hint = format_hint(place.target, "doctor" if place.target.is_cluster else "up")
+        hint = choose_installation(place.target).advise_on_controller()
         raise SpecError(
-            f"{name}: no controller has assessed the latest spec yet; try again, or run {hint}",
+            f"{name}: no controller has assessed the latest spec yet",
+            hint="try again, or " + hint,
             code="NotReconciled",
         )
     if subject := find_subject(place, body, stable=stable):

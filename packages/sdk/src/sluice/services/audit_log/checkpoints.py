@@ -9,10 +9,9 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
 
-from sluice_kube.errors import ForbiddenError
 from sluice_ledger.audit import AuditKind, AuditQuery
-from sluice_ledger.audit.checkpoint import CONFIG_MAP_KEY, Checkpoint, parse_checkpoints
-from sluice_ledger.audit.copies import Checkpointer, append_checkpoint, read_checkpoints
+from sluice_ledger.audit.checkpoint import Checkpoint
+from sluice_ledger.audit.copies import Checkpointer, append_checkpoint
 from sluice_ledger.audit.keys import KeyAnnouncement, read_secrets
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
@@ -20,14 +19,11 @@ from sluice_ledger.server.auth import generate_token
 from sluice_ledger.sqlite.store import SqliteLedger
 
 from sluice.services.audit_log.access import open_audit_log
+from sluice.services.installation.local.checkpoints import list_checkpoint_files
 from sluice.services.installation.target import Target
-from sluice.services.messages.notices import warn
 
 KEY_FILE: Final = Path("audit", "key")
-CHECKPOINT_FILE: Final = Path("audit", "checkpoints")
-"""The paths in the state directory."""
-COPY_VARIABLE: Final = "SLUICE_AUDIT_CHECKPOINTS"
-"""Names a second file to which local mode appends each checkpoint."""
+"""The path in the state directory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,38 +81,9 @@ def sign_regularly(home: Path) -> Iterator[None]:
             checkpointer.close()
 
 
-def load_kept_checkpoints(target: Target) -> dict[str, list[Checkpoint]]:
-    """Return the checkpoints that the installation has copied, by place.
-
-    Raises:
-        LedgerError: A copy is invalid.
-    """
-    if not target.is_cluster:
-        files = _list_files(target.home)
-        for missing in (one for one in files[1:] if not one.exists()):
-            warn(f"{missing}, which {COPY_VARIABLE} names, does not exist")
-        return {str(one): read_checkpoints(one) for one in files if one.exists()}
-    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
-
-    with connect(target) as installation:
-        name = installation.find_checkpoint_map()
-        try:
-            text = installation.read_config_map(name).get(CONFIG_MAP_KEY, "")
-        except ForbiddenError:
-            warn(f"you may not read the ConfigMap {name}, which has the kept checkpoints")
-            return {}
-    place = f"ConfigMap {name}"
-    return {place: parse_checkpoints(text, place)} if text.strip() else {}
-
-
 def _build_checkpointer(home: Path, ledger: SqliteLedger) -> Checkpointer:
-    places = [partial(append_checkpoint, one) for one in _list_files(home)]
+    places = [partial(append_checkpoint, one) for one in list_checkpoint_files(home)]
     return Checkpointer(lambda: ledger, partial(_read_or_create_key, home / KEY_FILE), places)
-
-
-def _list_files(home: Path) -> list[Path]:
-    named = os.environ.get(COPY_VARIABLE)
-    return [home / CHECKPOINT_FILE, *([Path(named).expanduser()] if named else [])]
 
 
 def _read_or_create_key(path: Path) -> Sequence[str]:

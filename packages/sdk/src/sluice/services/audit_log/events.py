@@ -1,7 +1,6 @@
 """Records what commands do in the audit log. An unavailable log delays an event, not a command."""
 
 import logging
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
@@ -13,11 +12,11 @@ from typing import Any, Final
 from sluice_components.workspace import AUDIT_FOLDER
 from sluice_core.user import find_login, find_user
 from sluice_kube.errors import SluiceError
-from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
+from sluice_ledger.audit import AuditEvent, AuditKind
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import open_ledger
-from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
+from sluice_operator.laptop.home import PENDING_AUDIT, Home
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
@@ -153,11 +152,5 @@ def _deliver(
 
 def _locate_pending(target: Target, role: str) -> tuple[EventFolder, str]:
     """Return the folder of the undelivered events that need a token, and their namespace."""
-    if not target.is_cluster:
-        return EventFolder(target.home / PENDING_AUDIT), NAMESPACE
-    from sluice.services.installation.cluster.services import log_in  # noqa: PLC0415 - slow to import
-
-    api, namespace, _ = log_in(target)
-    name = derive_event_id(api.host, namespace, role)
-    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
-    return EventFolder(state / "sluice" / PENDING_AUDIT / name), namespace
+    folder, namespace = choose_installation(target).locate_pending_events(role)
+    return EventFolder(folder), namespace

@@ -15,7 +15,8 @@ from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError
 
 from sluice.services.audit_log.access import open_audit_log
-from sluice.services.audit_log.checkpoints import CHECKPOINT_FILE, load_kept_checkpoints
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.local.checkpoints import CHECKPOINT_FILE
 from sluice.services.installation.target import Target
 
 
@@ -71,7 +72,11 @@ def verify_installation(
         LedgerError: The log cannot be read, or a checkpoint file or key is invalid.
     """
     # The checkpoints are read first, so that none is newer than the log.
-    kept = _read_files(checkpoints) if checkpoints or url else load_kept_checkpoints(target)
+    kept = (
+        _read_files(checkpoints)
+        if checkpoints or url
+        else choose_installation(target).load_checkpoints()
+    )
     notes = []
     if list(kept) == [str(target.home / CHECKPOINT_FILE)]:
         notes.append(

@@ -17,7 +17,7 @@ from sluice.services.audit_trail.questions import EntryFilter, build_query
 from sluice.services.audit_trail.results import AuditGap
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.installation.access import Right
-from sluice.services.installation.local.control import find_workspace
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 
 READ_AUDIT_LOG: Final = Right(
@@ -38,7 +38,11 @@ class EntryPage:
 
 def confine(target: Target) -> AuditSource:
     """Return a source that has only the entries of the target's namespace."""
-    return AuditSource(target=target, workspace=find_workspace(target), namespace=target.namespace)
+    return AuditSource(
+        target=target,
+        workspace=choose_installation(target).find_workspace(),
+        namespace=target.namespace,
+    )
 
 
 def can_read_whole_log(target: Target) -> bool:

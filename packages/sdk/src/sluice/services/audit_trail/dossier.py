@@ -20,7 +20,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_package.layout import LINEAGE, METRICS
 
 from sluice.errors import InvalidInputError, NotFoundError
-from sluice.services.audit_log.checkpoints import load_kept_checkpoints, make_checkpoint
+from sluice.services.audit_log.checkpoints import make_checkpoint
 from sluice.services.audit_log.verification import AuditVerification, download_log, verify_file
 from sluice.services.audit_trail import wording
 from sluice.services.audit_trail.exceptions import find_exceptions
@@ -29,6 +29,7 @@ from sluice.services.audit_trail.questions import find_present, resolve_model
 from sluice.services.audit_trail.results import AuditedModel, AuditGap, AuditResult
 from sluice.services.audit_trail.sections import BOM, MAX_ROWS, Material, Plain, build_sections
 from sluice.services.audit_trail.trail import AuditSource, AuditTrail, open_trail
+from sluice.services.installation.choice import choose_installation
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.messages.templates import render_report
@@ -220,7 +221,7 @@ def _find_attested(source: AuditSource, digest: str) -> Plain | None:
 
 def _copy_log(source: AuditSource, folder: Path) -> AuditVerification:
     """Copy the log and its checkpoints, and verify the copies."""
-    kept = {} if source.url else load_kept_checkpoints(source.target)
+    kept = {} if source.url else choose_installation(source.target).load_checkpoints()
     notes = [one.note for found in kept.values() for one in found]
     try:
         notes.append(make_checkpoint(source.target, source.url, None).checkpoint.note)

@@ -10,7 +10,7 @@ from sluice_operator.registry.interface import NOT_FOUND_CODES
 from sluice_operator.registry.uri import parse_version
 
 from sluice.services.audit_trail.releases import Releases, Version
-from sluice.services.installation.local.control import find_workspace
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 
@@ -51,7 +51,9 @@ def read_registry_metrics(
     registered = [one for one in versions if parse_version(one.uri)]
     if not registered:
         return {}
-    with open_registry(target, find_workspace(target), None, store=False) as registry:
+    with open_registry(
+        target, choose_installation(target).find_workspace(), None, store=False
+    ) as registry:
         client = registry.connect()
         return {one: found for one in registered if (found := _read_version(client, one))}
 

@@ -70,7 +70,8 @@ def _fetch_champion(file: Path, workspace: Path, target: Target) -> str | None:
     from sluice_components.workspace import make_workspace  # noqa: PLC0415
     from sluice_pipelines.workspace import Workspace  # noqa: PLC0415
 
-    from sluice.services.installation.registry_access import find_user_registry, open_registry  # noqa: PLC0415
+    from sluice.services.installation.registry import find_user_registry  # noqa: PLC0415
+    from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415
 
     project = load_project(file)
     named = None if target.is_cluster else find_user_registry()

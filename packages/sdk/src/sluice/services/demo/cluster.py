@@ -17,7 +17,7 @@ from sluice.services.demo.requests import Request, build_requests
 from sluice.services.demo.rollout import run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite
-from sluice.services.installation.cluster.services import ClusterServices
+from sluice.services.installation.cluster_services import ClusterServices
 from sluice.services.installation.target import Target
 from sluice.services.training.installation import ClusterTraining
 from sluice.services.training.remote import PipelineOptions, RemoteMode

@@ -68,7 +68,7 @@ def run_cluster_demo(
         ExternalError: A rollout did not have the outcome that demo.yaml specifies.
     """
     from sluice.services.demo.cluster import ClusterDemo  # noqa: PLC0415 - slow to import
-    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
     scenario, began = DemoScenario.load(project / "demo.yaml"), time.time()
     with connect(target) as installation, reserve_folder(out), display.show_console(target):

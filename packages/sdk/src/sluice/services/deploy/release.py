@@ -28,7 +28,8 @@ from sluice.services.audit_log.events import forward_training, submit_event
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.local import control as local
 from sluice.services.installation.model_version import ModelVersion
-from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import inform, warn

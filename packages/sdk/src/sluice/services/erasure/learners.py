@@ -22,7 +22,8 @@ from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
 
 _MAX_NAMED = 5
 

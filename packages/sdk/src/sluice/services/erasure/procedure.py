@@ -28,6 +28,7 @@ from sluice.services.erasure.receipt import (
 from sluice.services.erasure.redaction import describe_error
 from sluice.services.erasure.stores import Eraser, list_erasers, list_unreached
 from sluice.services.features.store_access import open_optional_store
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count
@@ -149,7 +150,7 @@ def _allow_features(erasure: Erasure, names: frozenset[str]) -> None:
 def _require_installation(erasure: Erasure) -> None:
     """Refuse to report that nothing was found if the user has probably forgotten -n."""
     home = erasure.target.home
-    if not (erasure.target.is_cluster or home.exists() or erasure.workspace.exists()):
+    if not (choose_installation(erasure.target).exists() or erasure.workspace.exists()):
         raise LedgerError(
             f"there is no state directory {home.resolve()} and no workspace; add -n NAMESPACE for"
             " a cluster, or specify the state directory with --home",

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pyarrow import fs
+from sluice_base.environment import STORE_LOCK
 from sluice_components.ingest.stores import Store, find_store
 from sluice_components.privacy.index import SubjectIndex
 from sluice_components.privacy.ledgers import record_home
@@ -18,8 +19,7 @@ from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.subject_search import SubjectSearch
-from sluice.services.installation.environment import STORE_LOCK
-from sluice.services.installation.registry_access import provide_store
+from sluice.services.installation.cluster.registry import provide_store
 
 LAUNCHER: Final = "kfp-launcher"
 """The ConfigMap with the location of Kubeflow's artifacts."""
@@ -89,7 +89,7 @@ def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
     if not erasure.target.is_cluster:
         return None
-    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
     with STORE_LOCK, connect(erasure.target) as installation:
         if root := installation.read_config_map(LAUNCHER).get("defaultPipelineRoot"):

@@ -74,7 +74,7 @@ def _list_topics(target: Target) -> list[str]:
     bodies = []
     with suppress(*KNOWN_ERRORS):
         if target.is_cluster:
-            from sluice.services.installation.cluster.services import log_in  # noqa: PLC0415 - slow to import
+            from sluice.services.installation.cluster_services import log_in  # noqa: PLC0415 - slow to import
 
             api, namespace, _ = log_in(target)
             bodies = list(api.list(MODEL_DEPLOYMENT, namespace))

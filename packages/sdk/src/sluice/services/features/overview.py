@@ -24,7 +24,7 @@ from sluice.services.features.inventory import (
 from sluice.services.features.results import FeatureView
 from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.access import Access
-from sluice.services.installation.local.control import find_workspace
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
@@ -94,7 +94,7 @@ class _CachingReader(ModelReader):
 
 def find_used_views(target: Target) -> Inventory:
     """Return the views of a namespace's deployments, and in local mode also of the project."""
-    scope = Scope(target=target, workspace=find_workspace(target))
+    scope = Scope(target=target, workspace=choose_installation(target).find_workspace())
     with open_registry(target, scope.workspace, None if target.is_cluster else "") as registry:
         reader = _CachingReader(scope, registry)
         if not target.is_cluster:

@@ -1,15 +1,14 @@
 """Opens the online store that a command's options select: a URL, a cluster's, or the local one."""
 
-import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
-from sluice_features.online import STORE_VARIABLE, OnlineStore, find_store_url, open_store
+from sluice_features.online import OnlineStore, open_store
 from sluice_kube.errors import ClusterError
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
-from sluice.services.messages.notices import warn_about_variable
 
 TIMEOUT_SECONDS: Final = 30.0
 
@@ -23,14 +22,7 @@ def open_target_store(target: Target, url: str = "") -> Iterator[OnlineStore]:
         ClusterError: The cluster has no store, or it cannot be reached.
     """
     with ExitStack() as resources:
-        if target.is_cluster and not url:
-            if not os.environ.get(STORE_VARIABLE):
-                from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
-
-                url = resources.enter_context(connect(target)).open_feature_store()
-            elif "KUBERNETES_SERVICE_HOST" not in os.environ:  # in a Pod, the variable is normal
-                warn_about_variable(STORE_VARIABLE, "online store")
-        url = url or find_store_url(os.environ, target.home)
+        url = url or resources.enter_context(choose_installation(target).locate_online_store())
         yield resources.enter_context(open_store(url, timeout=TIMEOUT_SECONDS))
 
 

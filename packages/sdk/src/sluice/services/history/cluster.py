@@ -7,7 +7,7 @@ from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.resources import DEPLOYMENT_LABEL, ROLLOUT_RUN, Object
 
-from sluice.services.installation.cluster.services import log_in
+from sluice.services.installation.cluster_services import log_in
 from sluice.services.installation.target import Target
 
 

@@ -1,14 +1,14 @@
 """Reads the lineage of registered versions. Only JSON files are read, never the models."""
 
 import json
-import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from sluice_base.environment import override_defaults
 from sluice_components.errors import RegistrationError
 from sluice_components.model_source import download, locate_version
 from sluice_components.project.config import Project
@@ -73,19 +73,7 @@ def read_registry(uri: str, page_size: int = PAGE_SIZE, track: Track = iter) -> 
             )
 
 
-@contextmanager
-def _configure_client() -> Iterator[None]:
-    """Limit MLflow's retries, which take minutes by default. User settings take precedence."""
-    unset = _CLIENT_SETTINGS.keys() - os.environ.keys()
-    os.environ.update({name: _CLIENT_SETTINGS[name] for name in unset})
-    try:
-        yield
-    finally:
-        for name in unset:
-            os.environ.pop(name, None)  # another thread may have removed it
-
-
-@_configure_client()
+@override_defaults(_CLIENT_SETTINGS)  # by default, MLflow retries for minutes
 def _list_versions(uri: str, page_size: int) -> list[Model]:
     refuse_catalog(uri)
     client = connect(uri)

@@ -1,17 +1,31 @@
 """What an operation needs from local mode or a cluster. `choice.py` selects the implementation."""
 
+from __future__ import annotations
+
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractContextManager
+from datetime import timedelta
 from pathlib import Path
-from typing import ClassVar, Protocol
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from sluice_core.api.gate_templates import Templates
 from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import Object
 from sluice_operator.controller.rollouts import Rollouts
 
+from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
+
+if TYPE_CHECKING:
+    from sluice_ledger.audit.checkpoint import Checkpoint
+    from sluice_ledger.interface import Ledger
+
+    from sluice.services.installation.access import Access
+    from sluice.services.installation.registry import Registry
+    from sluice.services.installation.token_store import FileStore, SecretStore
 
 
 class Objects(Protocol):
@@ -34,6 +48,12 @@ class Installation(ABC):
 
     refresh_seconds: ClassVar[float]
     """How often to read a rollout that a user follows."""
+    poll_seconds: ClassVar[float]
+    """The longest interval between two reads of a rollout that a program waits for."""
+    monitor_seconds: ClassVar[float]
+    """How often to read the findings of a monitor that a user follows."""
+    retraining_example: ClassVar[str]
+    """The shortest valid content of `spec.retraining`."""
 
     def __init__(self, target: Target) -> None:
         self._target = target
@@ -111,3 +131,103 @@ class Installation(ABC):
     @abstractmethod
     def ensure_running(self, workspace: Path) -> None:
         """Start local mode unless it is running. A cluster needs no start."""
+
+    @abstractmethod
+    def create(self) -> None:
+        """Create the state directory, so that objects can be stored. A cluster needs none."""
+
+    @abstractmethod
+    def is_listening(self) -> bool:
+        """Return whether the controller has finished starting. This is always true of a cluster."""
+
+    @abstractmethod
+    def warn_if_absent(self) -> None:
+        """Warn if the namespace has no Sluice, which usually means that its name is mistyped."""
+
+    @abstractmethod
+    def find_workspace(self, default: Path | None = None) -> Path:
+        """Return the workspace that local mode serves now, or else the specified or usual one."""
+
+    @abstractmethod
+    def check_workspace(self, workspace: Path) -> None:
+        """Raise `SpecError` if local mode is serving the models of another workspace."""
+
+    @abstractmethod
+    def request_action(
+        self,
+        rollouts: Rollouts,
+        name: str,
+        verb: ActionVerb,
+        revision: str,
+        reason: str,
+        *,
+        key: str,
+        step: int | None,
+    ) -> Action:
+        """Create a RolloutAction in the name of the user.
+
+        Raises:
+            AlreadyExistsError: An action has this key already.
+        """
+
+    @abstractmethod
+    def share_login(self) -> AbstractContextManager[Target]:
+        """Return a target whose operations share one login, instead of each logging in."""
+
+    @abstractmethod
+    def open_access(self) -> Access:
+        """Return the user's name and rights."""
+
+    @abstractmethod
+    def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
+        """Open the installation's own ledger. See `open_named_ledger`."""
+
+    @abstractmethod
+    def read_retention(self) -> timedelta | None:
+        """Return the ledger's retention period, if a user has set one."""
+
+    @abstractmethod
+    def locate_pending_events(self, role: str) -> tuple[Path, str]:
+        """Return the folder of a role's undelivered audit events, and their namespace."""
+
+    @abstractmethod
+    def load_checkpoints(self) -> dict[str, list[Checkpoint]]:
+        """Return the copies of the audit log's checkpoints, by place."""
+
+    @abstractmethod
+    def open_registry(
+        self, workspace: Path, named: str | None, *, store: bool
+    ) -> AbstractContextManager[Registry]:
+        """Open the model registry. See `registry_access.open_registry`."""
+
+    @abstractmethod
+    def open_served_registry(self, workspace: Path) -> AbstractContextManager[Registry]:
+        """Open the registry of the deployments. Local mode ignores MLflow's variables."""
+
+    @abstractmethod
+    def prepare_registry(self, workspace: Path) -> str:
+        """Return where new versions store their files, or "" if the registry chooses the place."""
+
+    @abstractmethod
+    def locate_online_store(self) -> AbstractContextManager[str]:
+        """Return the URL in `SLUICE_FEATURE_STORE`, or else that of the installation's store."""
+
+    @abstractmethod
+    def open_router(self, name: str) -> AbstractContextManager[Router]:
+        """Reach the server that routes the requests of a deployment."""
+
+    @abstractmethod
+    def open_tokens(self, rollouts: Rollouts, secret: str, key: str) -> FileStore | SecretStore:
+        """Open a list of API tokens."""
+
+    @abstractmethod
+    def advise_on_controller(self) -> str:
+        """Return what to do if no controller has processed an object."""
+
+    @abstractmethod
+    def format_monitor_check(self) -> str:
+        """Return the command to run if the monitor has stopped."""
+
+    @abstractmethod
+    def format_retention_change(self, days: int) -> str:
+        """Return the command that sets the ledger's retention period, for a message."""

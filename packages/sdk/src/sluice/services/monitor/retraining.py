@@ -78,7 +78,7 @@ def request_run(
     by = choose_installation(target).find_user(rollouts)
     api, deployment = rollouts.cluster, rollouts.find(name)
     if not deployment["spec"].get("retraining"):
-        example = "cronJob: NAME" if target.is_cluster else "project: sluice.yaml"
+        example = choose_installation(target).retraining_example
         raise SpecError(
             f"{name}: retraining is not configured for this deployment; add `retraining:"
             f" {{{example}}}` to its spec, and apply it again",

@@ -1,6 +1,5 @@
 """The monitor's findings for a deployment, and whether they are still current."""
 
-import shlex
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -16,7 +15,6 @@ from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.installation.access import Right
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.cluster.presence import warn_if_not_installed
 from sluice.services.installation.local.control import FULL_BYTES
 from sluice.services.installation.target import Target
 from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
@@ -38,7 +36,7 @@ __all__ = [
 VIEW_MONITORS = Right(verb="get", kind=MODEL_MONITOR, role="sluice-viewer")
 MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""
-REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0
+
 UNWATCHED, OUTDATED, UNKNOWN = "Unwatched", "Outdated", "Unknown"
 _URGENCY = {"Alarm": 0, "Suspected": 1, "Unverified": 3, "Waiting": 4, "Ok": 5}
 
@@ -78,10 +76,10 @@ def watch_views(target: Target, name: str) -> Iterator[list[MonitorView]]:
         now = datetime.now(UTC)
         return [_read_view(target, place, name, now)] if name else _list_views(target, place, now)
 
-    seconds = CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS
-    for views in follow_changes(read, seconds):
+    installation = choose_installation(target)
+    for views in follow_changes(read, installation.monitor_seconds):
         if not views:
-            warn_if_not_installed(target)
+            installation.warn_if_absent()
         yield views
 
 
@@ -152,7 +150,7 @@ def _build_view(
         return MonitorView(name=name, state=UNWATCHED, message=why, next_command=command)
     if why := _explain_age(target, deployment, status, now):
         message = f"{why}; at {format_time(status.checked_at)} the state was {status.state}"
-        state, command = OUTDATED, _suggest_repair(target)
+        state, command = OUTDATED, choose_installation(target).format_monitor_check()
     else:
         state, message, command = status.state, status.message, _suggest(target, name, status)
     return MonitorView(name=name, state=state, message=message, status=status, next_command=command)
@@ -165,7 +163,7 @@ def _explain_absence(target: Target, name: str, deployment: Object) -> tuple[str
     if is_down(target):
         return (
             "Sluice is not running, so the monitor has not checked this deployment yet",
-            _suggest_repair(target),
+            choose_installation(target).format_monitor_check(),
         )
     if not _find_stable(deployment):
         why = "no revision is stable yet; monitoring starts with the first stable revision"
@@ -173,7 +171,7 @@ def _explain_absence(target: Target, name: str, deployment: Object) -> tuple[str
     why = (
         "there is no ModelMonitor yet; if none appears within a minute, the monitor is not running"
     )
-    return why, _suggest_repair(target)
+    return why, choose_installation(target).format_monitor_check()
 
 
 def _explain_age(target: Target, deployment: Object, status: MonitorStatus, now: datetime) -> str:
@@ -200,16 +198,8 @@ def _suggest(target: Target, name: str, status: MonitorStatus) -> str:
     if status.incident:
         return target.format_command("incidents", "get", status.incident)
     if status.state == UNKNOWN:
-        return _suggest_repair(target)
+        return choose_installation(target).format_monitor_check()
     return target.format_command("monitor", name, "--report", "report.html")
-
-
-def _suggest_repair(target: Target) -> str:
-    if target.is_cluster:  # the doctor needs Sluice's namespace, not the model's
-        return Target(kubeconfig=target.kubeconfig, context=target.context).format_command("doctor")
-    if is_down(target):
-        return target.format_command("up")
-    return shlex.join(["tail", str(target.home / "logs" / "controller.log")])
 
 
 def _is_enabled(deployment: Object) -> bool:

@@ -14,7 +14,7 @@ from uuid import NAMESPACE_URL, uuid5
 from sluice_package.package import ModelPackage
 
 from sluice.services.approvals.attestations import open_stored
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 
 Plain = dict[str, Any]
 

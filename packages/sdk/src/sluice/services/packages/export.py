@@ -10,7 +10,7 @@ from sluice_components.predict.model import REGISTRY_PREFIX, open_model
 from sluice_components.table.file import format_size
 from sluice_package.package import ModelPackage
 
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 
 
 def export_model(model: str, to: Path | None, registry: Registry) -> tuple[str, EdgeBundle]:

@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from pydantic import ValidationError
+from sluice_base.environment import STORE_LOCK
 from sluice_components.errors import ComponentError, ModelServerError
 from sluice_components.evaluation_report import Comparison, format_value
 from sluice_components.imported.champion import compare_on_sample, list_warnings, skip_comparison
@@ -32,7 +33,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.trial import try_package
 
 from sluice.services.audit_log.events import find_actor, submit_event
-from sluice.services.installation.environment import STORE_LOCK
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
@@ -282,7 +283,7 @@ def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersi
 def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
     """Yield the registry to register in, and the artifact location unless the server chooses it."""
     if options.place.is_cluster:
-        from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
+        from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
         with STORE_LOCK, connect(options.place) as installation:
             uri = installation.open_registry()
@@ -299,8 +300,8 @@ def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
                 f"creating a local model registry in {options.workspace}; to register in a cluster"
                 " instead, add -n NAMESPACE"
             )
-        make_workspace(options.workspace)
-        yield tracking_uri(options.workspace), str(options.workspace.absolute() / "artifacts")
+        artifacts = choose_installation(options.place).prepare_registry(options.workspace)
+        yield tracking_uri(options.workspace), artifacts
 
 
 def _to_dict(

@@ -11,7 +11,7 @@ from sluice_package.verify import Verification, verify
 if TYPE_CHECKING:
     from sluice_components.register.repair import Repair
 
-    from sluice.services.installation.registry_access import Registry
+    from sluice.services.installation.registry import Registry
 
 
 def verify_folder(folder: str) -> Verification:

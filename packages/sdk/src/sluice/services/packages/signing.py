@@ -16,7 +16,7 @@ from sluice_core.signing.keys import PrivateKey
 from sluice_core.signing.package import verify_signature
 
 from sluice.services.approvals.attestations import open_stored
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 from sluice.services.messages.usage import check_usage
 from sluice.services.packages.keys import read_public_key
 

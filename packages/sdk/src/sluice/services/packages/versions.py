@@ -8,7 +8,7 @@ from typing import Any
 from sluice_components.registry import DIGEST_TAG
 
 from sluice.errors import NotFoundError
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 from sluice.services.monitor.objects import suggest_names
 
 

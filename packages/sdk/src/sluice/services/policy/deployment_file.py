@@ -16,7 +16,8 @@ from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
-from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.policy.default_policy import (
@@ -100,8 +101,7 @@ def write_deployment(
         PackageError: The package of the version is missing or damaged.
     """
     require_name(name)
-    # Local mode serves only from the workspace, so MLFLOW_TRACKING_URI does not apply to it.
-    with open_registry(target, workspace, "" if target.is_cluster else None) as registry:
+    with choose_installation(target).open_served_registry(workspace) as registry:
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
             gate = build_default_gate(package, has_labels=has_labels, labels=labels)

@@ -7,11 +7,10 @@ from datetime import timedelta
 from sluice_core.api.gate import Labels
 from sluice_core.api.scalars import LONGEST
 from sluice_core.errors import SpecError
-from sluice_operator.laptop.home import Home
 from sluice_package.package import ModelPackage
 
-from sluice.services.installation.ledger_access import open_named_ledger
-from sluice.services.installation.target import Target, format_hint
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import warn
@@ -99,12 +98,7 @@ def warn_about_retention(target: Target, labels: Labels | None) -> None:
     from sluice_ledger.retention import compute_needed_days  # noqa: PLC0415 - slow to import
 
     days = compute_needed_days(labels.maturity)
-    remedy = (
-        "`helm upgrade` for Sluice with"
-        f" `--reuse-values --set ledger.settings.retentionDays={days}`"
-        if target.is_cluster
-        else format_hint(target, "ledger", "retention", str(days))
-    )
+    remedy = choose_installation(target).format_retention_change(days)
     warn(
         f"the ledger deletes predictions after {format_count(kept.days, 'day')}, before their"
         f" labels are mature, so the quality gate cannot reach a verdict; run {remedy}"
@@ -112,12 +106,7 @@ def warn_about_retention(target: Target, labels: Labels | None) -> None:
 
 
 def _read_retention(target: Target) -> timedelta | None:
-    from sluice_ledger.http_client import HttpLedger  # noqa: PLC0415 - slow to import
-
     try:
-        if not target.is_cluster:
-            return Home(root=target.home).read_retention()
-        with open_named_ledger(target, None, "operator") as ledger:
-            return ledger.read_retention_limit() if isinstance(ledger, HttpLedger) else None
+        return choose_installation(target).read_retention()
     except KNOWN_ERRORS:  # the operator checks the period again
         return None

@@ -10,8 +10,8 @@ from sluice_components.predict.model import REGISTRY_PREFIX
 from sluice_kube.errors import ClusterError
 
 from sluice.services.installation.cluster.presence import connect_if_installed
-from sluice.services.installation.cluster.services import ClusterServices, connect
-from sluice.services.installation.registry_access import provide_store
+from sluice.services.installation.cluster.registry import provide_store
+from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn
 

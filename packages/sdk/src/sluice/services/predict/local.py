@@ -4,19 +4,19 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
+from sluice_base.environment import STORE_LOCK
+from sluice_base.text import Text
 from sluice_components.predict.job import LEDGER_URL, BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
 from sluice_components.predict.stage import predict
 from sluice_core.api.monitor import Monitor
 from sluice_core.errors import SpecError
-from sluice_ledger.errors import LedgerError
-from sluice_ledger.url import find_sqlite_file
 from sluice_operator.laptop.home import Home
 
-from sluice.services.installation.environment import STORE_LOCK
+from sluice.services.installation.ledger_url import require_ledger_file
 from sluice.services.installation.model_registry import tracking_uri
-from sluice.services.installation.registry_access import find_user_registry
+from sluice.services.installation.registry import find_user_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import show_steps
 from sluice.services.predict.clearance import require_clearance
@@ -113,12 +113,7 @@ def _find_registry(options: ModelSettings) -> str:
 
 def _find_ledger(named: str, place: Target) -> str:
     if named:
-        file = find_sqlite_file(named)
-        if file and not file.exists():
-            raise LedgerError(
-                f"there is no ledger at {file.resolve()}; check the path in --ledger",
-                code="LedgerNotFound",
-            )
+        require_ledger_file(named, Text("{--ledger}"))
         return named
     if place.is_cluster:
         return os.environ.get(LEDGER_URL, "")

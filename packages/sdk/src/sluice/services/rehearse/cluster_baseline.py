@@ -6,7 +6,7 @@ from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import NO_LABEL
 
-from sluice.services.installation.cluster.services import connect
+from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn_about_variable
 from sluice.services.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline

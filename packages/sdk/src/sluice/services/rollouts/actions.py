@@ -19,7 +19,6 @@ from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.rollouts.status import open_rollouts
 
@@ -93,11 +92,9 @@ def submit_action(
     """
     first = None
     try:
-        if target.is_cluster:
-            by = choose_installation(target).find_user(rollouts)
-            asked = rollouts.ask(name, verb, revision, reason, by, key=key, step=step)
-        else:
-            asked = open_home(target.home).ask(name, verb, revision, reason, key, step=step)
+        asked = choose_installation(target).request_action(
+            rollouts, name, verb, revision, reason, key=key, step=step
+        )
     except AlreadyExistsError:
         first = rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, key)
         if first is None:

@@ -12,7 +12,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.target import Target, format_hint
+from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
 from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned
 
@@ -149,14 +149,9 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
         SpecError: The deployment has not been reconciled yet.
     """
     if "status" not in body:
-        next_step = (
-            f"run {format_hint(target, 'doctor')} to find out why"
-            if target.is_cluster
-            else "run `sluice up`"
-        )
         raise SpecError(
-            f"{name_of(body)}: the deployment was applied, but no controller has processed it yet;"
-            f" {next_step}",
+            f"{name_of(body)}: the deployment was applied, but no controller has processed it yet",
+            hint=choose_installation(target).advise_on_controller(),
             code="NotReconciled",
         )
     view = build_view(body)

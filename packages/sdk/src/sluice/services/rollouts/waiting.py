@@ -10,13 +10,11 @@ from sluice_base.masking import hide_passwords
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_alias
 from sluice_operator.rollout.revision import run_name
 
 from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.rollouts.actions import ANSWER_SECONDS
@@ -224,7 +222,7 @@ def wait_for_deletion(target: Target, name: str, timeout: float | None) -> None:
 def _poll(target: Target, timeout: float | None) -> Iterator[None]:
     """Yield at once, and then periodically until the timeout. The interval grows in a cluster."""
     interval = POLL_SECONDS
-    longest = choose_installation(target).refresh_seconds if target.is_cluster else POLL_SECONDS
+    longest = choose_installation(target).poll_seconds
     deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
     yield
     while (left := deadline - time.monotonic()) > 0:
@@ -250,7 +248,7 @@ def _is_current(target: Target, body: Object) -> bool:
     """Return whether the status is about this spec, and not left over from an earlier process."""
     if "status" not in body or not is_up_to_date(body):
         return False
-    return target.is_cluster or find_endpoint(Home(root=target.home)) is not None
+    return choose_installation(target).is_listening()
 
 
 def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: bool) -> bool:

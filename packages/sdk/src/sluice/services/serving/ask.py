@@ -25,22 +25,20 @@ from sluice_components.table.convert import find_deciding_key
 from sluice_components.table.format import TableFormat
 from sluice_components.table.origin import read_origin
 from sluice_kube.errors import ExternalError, SluiceError
-from sluice_operator.local.mlserver import read_model_folder
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES, build_example_inputs
-from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice import errors
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
 from sluice.services.serving.served_model import (
     TOKEN_VARIABLE,
-    Router,
     find_problems,
-    find_router,
     open_predictor,
     read_token,
 )
@@ -186,13 +184,9 @@ def _open_router(question: Question) -> Iterator[Router]:
     url, target = question.url, question.target
     if url:
         yield Router(url=url if "://" in url else f"http://{url}")
-    elif target.is_cluster:
-        from sluice.services.serving.gateway import open_gateway  # noqa: PLC0415 - slow to import
-
-        with open_gateway(target, question.name) as router:
-            yield router
     else:
-        yield Router(url=find_router(target.home), find_example=partial(_read_example, target.home))
+        with choose_installation(target).open_router(question.name) as router:
+            yield router
 
 
 def _find_project(question: Question) -> Project | None:
@@ -215,15 +209,6 @@ def describe_columns(datatypes: Mapping[str, str], project: Project | None) -> l
             column = Column(name=name, type=_TYPES.get(datatype, ColumnType.FLOAT))
         columns.append(column)
     return columns
-
-
-def _read_example(home: Path, revision: str) -> list[dict[str, Any]] | None:
-    """Build example inputs from the training profile of a local revision."""
-    folder = read_model_folder(home / "servers" / revision)
-    if folder is None:
-        return None
-    package = ModelPackage.open(folder)
-    return build_example_inputs(package.request_contract, package.profile)
 
 
 def _invent_example(columns: Sequence[Column]) -> list[dict[str, Any]]:

@@ -22,14 +22,14 @@ from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import SettledFormat, convert_column
 from sluice_components.table.format import MISSING_WORDS
-from sluice_kube.errors import ExternalError
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import ColumnType
 
 from sluice.errors import AccessError, InvalidInputError, SluiceError, UnavailableError
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice.services.serving.served_model import find_problems, find_router, open_predictor
+from sluice.services.serving.served_model import find_problems, open_predictor
 
 THREADS: Final = 4
 """The number of concurrent requests, which hides the latency of a forwarded port."""
@@ -81,9 +81,9 @@ def predict_rows(
     known = _recall_inputs(target, name, frame)
     with (
         _forget_inputs_on_error(target, name),
-        _open_router(target, name) as url,
+        choose_installation(target).open_router(name) as router,
         open_predictor(
-            url, name, token=options.token, timeout=options.timeout, inputs=known
+            router.url, name, token=options.token, timeout=options.timeout, inputs=known
         ) as model,
     ):
         try:
@@ -117,25 +117,6 @@ def predict_rows(
     result = pd.DataFrame(map(_flatten, predictions), index=frame.index)
     last = [one for one in ("fallback", "revision", "request_id") if one in result]
     return result[[*(one for one in result if one not in last), *last]]
-
-
-@contextmanager
-def _open_router(target: Target, name: str) -> Iterator[str]:
-    if target.is_cluster:
-        from sluice.services.serving.gateway import open_gateway  # noqa: PLC0415 - slow to import
-
-        with open_gateway(target, name) as router:
-            yield router.url
-        return
-    try:
-        url = find_router(target.home)
-    except ExternalError as error:
-        raise UnavailableError(
-            f"{target.home}: Sluice is not running; start it with `Client.up` or `Client.deploy`,"
-            " or use `Client(namespace=...)` for a cluster",
-            code=error.code,
-        ) from None
-    yield url
 
 
 def _recall_inputs(target: Target, name: str, frame: pd.DataFrame) -> Mapping[str, str]:

@@ -1,10 +1,9 @@
-"""Finds the router of a deployment, and connects a predictor to it."""
+"""Connects a predictor to the router of a deployment."""
 
 import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,27 +11,11 @@ import httpx
 from sluice_base.network import find_proxy, load_authorities
 from sluice_client import Prediction, Predictor
 from sluice_client.v2 import PROBABILITIES
-from sluice_kube.errors import ExternalError, SluiceError
+from sluice_kube.errors import SluiceError
 from sluice_operator.gateway.token_file import decode_lines
-from sluice_operator.laptop.home import Home, read_json
-from sluice_operator.laptop.lock import lock_owner_pid
-from sluice_operator.local.free_ports import LOOPBACK, format_url
 
 TOKEN_VARIABLE: Final = "SLUICE_TOKEN"  # noqa: S105 - a variable name, not a secret
 RETRIES: Final = 3
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Router:
-    """The server that routes requests to models."""
-
-    url: str
-    find_example: Callable[[str], list[dict[str, Any]] | None] = lambda _: None
-    """Returns typical inputs for a revision, or None if its package is not available."""
-    lasting_url: str = ""
-    """If `url` is only forwarded during this command, the URL to use afterwards."""
-    opened_by: str = ""
-    """The command that provides `lasting_url`."""
 
 
 @contextmanager
@@ -66,23 +49,6 @@ def find_problems(name: str, prediction: Prediction, *, probabilities: bool) -> 
             f"{name} returned no class probabilities: the model has none, a fallback responded, or"
             " the model server needs an upgrade"
         )
-
-
-def find_router(folder: Path) -> str:
-    """Return the URL of the local installation's router.
-
-    Raises:
-        ExternalError: The installation is not running.
-    """
-    home = Home(root=folder)
-    endpoint = read_json(home.endpoint)
-    if endpoint is None or lock_owner_pid(home) is None:
-        raise ExternalError(
-            f"{folder}: Sluice is not running; run `sluice up`, add -n NAMESPACE for a cluster, or"
-            " specify a remote router with --url",
-            code="NotRunning",
-        )
-    return format_url(endpoint.get("host", LOOPBACK), endpoint["port"])
 
 
 def read_token(file: Path | None) -> str:

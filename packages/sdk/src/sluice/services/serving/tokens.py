@@ -12,15 +12,14 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit import AuditKind, derive_event_id
 from sluice_operator.gateway import token_file
 from sluice_operator.gateway.token_file import TokenRecord
-from sluice_operator.laptop.home import Home
 
 from sluice.services.audit_log.events import record_event
-from sluice.services.installation.cluster.presence import warn_if_not_installed
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.home import report_new_home
 from sluice.services.installation.target import Target
+from sluice.services.installation.token_store import FileStore, SecretStore
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts
-from sluice.services.serving.token_store import FileStore, SecretStore
 
 __all__ = [
     "NewToken",
@@ -66,7 +65,7 @@ def list_tokens(target: Target, name: str) -> list[TokenRecord]:
     store, warning = _open_store(target, name)
     records, problem = token_file.parse_tokens(store.read())
     if not records:
-        warn_if_not_installed(target)
+        choose_installation(target).warn_if_absent()
     _warn(warning, problem and f"{store.describe()}: {problem}")
     return list(records)
 
@@ -124,10 +123,7 @@ def _open_store(target: Target, name: str) -> tuple[FileStore | SecretStore, str
             TokenSource(),
             f"{name} {state}; to require tokens, apply it with `access: {{tokens: {{}}}}`",
         )
-    if target.is_cluster:
-        return SecretStore(rollouts.cluster, rollouts.namespace, *source.locate(name)), warning
-    home = Home(root=target.home)
-    return FileStore(home, home.locate_tokens(*source.locate(name))), warning
+    return choose_installation(target).open_tokens(rollouts, *source.locate(name)), warning
 
 
 def _record_change(target: Target, name: str, record: TokenRecord, change: str) -> None:

@@ -14,7 +14,6 @@ from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures
 from sluice_components.register.stage import RegistryLocation, copy_version
 from sluice_components.registry_address import find_local_path
-from sluice_components.workspace import make_workspace
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.load import load_documents, parse, parse_documents
 from sluice_core.api.status import StableState
@@ -270,10 +269,7 @@ def _copy_package(
             if site is None or named is None:
                 return uri, evidence
             folder = Path(shutil.copytree(stored.package.folder, Path(scratch, "package")))
-        artifacts = ""
-        if not site.target.is_cluster:
-            make_workspace(site.workspace)
-            artifacts = str(site.workspace.absolute() / "artifacts")
+        artifacts = choose_installation(site.target).prepare_registry(site.workspace)
         with open_registry(site.target, site.workspace, None) as registry:
             place = RegistryLocation(
                 tracking_uri=registry.uri, name=named.name, alias="", artifacts=artifacts

@@ -18,12 +18,12 @@ from sluice_kube.resources import JOB, POD, name_of
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 
-from sluice.services.installation.cluster.services import ClusterServices, connect
 from sluice.services.installation.cluster.sources import (
     LocalSources,
     find_local_sources,
     upload_unchanged,
 )
+from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.messages.notices import inform, show_steps
 from sluice.services.training.job import TrainingJob, start_job

@@ -19,7 +19,8 @@ from sluice_package.objective import (
 )
 
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.registry_access import Registry, open_registry
+from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 
 

@@ -2,18 +2,18 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from sluice_base.environment import set_defaults
 from sluice_base.masking import hide_passwords
 from sluice_components.predict.job import LEDGER_URL
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_package.package import ModelPackage
 from sluice_pipelines.module_runner import PATIENT_THREADS
 
-from sluice.services.installation.registry_access import Registry
+from sluice.services.installation.registry import Registry
 from sluice.services.messages.notices import show_steps
 
 if TYPE_CHECKING:
@@ -44,12 +44,12 @@ def verify_model(
         RecordError: The record does not describe how the model was trained.
     """
     uri = f"{REGISTRY_PREFIX}{model.removeprefix(REGISTRY_PREFIX)}"
-    with registry.open_package(uri) as recorded, _provide_ledger(recorded, registry):
+    with registry.open_package(uri) as recorded:
         source = recorded.lineage.get("parameters", {}).get("values", {}).get("source", {})
         path = source.get("path", "")
         if workspace and path.startswith("data/") and (workspace / path).is_file():
             folder = workspace
-        found = _make_again(recorded, folder, _list_ledgers(recorded, folder, registry))
+        found = _make_again(recorded, folder, registry)
     differences = [hide_passwords(one) for one in found.differences]
     verdict = (
         f"not reproduced, because the step {found.step} gives a different result:"
@@ -70,19 +70,13 @@ def verify_model(
     return Reproduction(verdict=f"{uri}: {verdict}", notes=notes, data=data)
 
 
-@contextmanager
-def _provide_ledger(recorded: ModelPackage, registry: Registry) -> Iterator[None]:
-    """Let the steps read reviewed rows and the erasure list from the cluster's ledger."""
+def _open_cluster_ledger(recorded: ModelPackage, registry: Registry) -> str:
+    """Return the URL of the cluster's ledger, if the steps need its reviews or its erasure list."""
     reviewed = recorded.lineage.get("parameters", {}).get("values", {}).get("reviewed")
     is_needed = (reviewed is not None and not reviewed.get("ledger")) or _has_subjects(recorded)
     if not is_needed or LEDGER_URL in os.environ or registry.installation is None:
-        yield
-        return
-    os.environ[LEDGER_URL] = registry.installation.open_ledger("training")
-    try:
-        yield
-    finally:
-        del os.environ[LEDGER_URL]
+        return ""
+    return registry.installation.open_ledger("training")
 
 
 def _has_subjects(recorded: ModelPackage) -> bool:
@@ -99,12 +93,16 @@ def _list_ledgers(recorded: ModelPackage, folder: Path, registry: Registry) -> t
     return list_ledgers(folder, registry.workspace, registry.target.home)
 
 
-def _make_again(recorded: ModelPackage, folder: Path, ledgers: tuple[str, ...]) -> "Verification":
-    os.environ.setdefault(*PATIENT_THREADS)  # read when the libraries are imported
+def _make_again(recorded: ModelPackage, folder: Path, registry: Registry) -> "Verification":
+    set_defaults(dict([PATIENT_THREADS]))  # read when the libraries are imported
     from sluice_pipelines.verification import make_again  # noqa: PLC0415 - slow to import
 
+    ledger = _open_cluster_ledger(recorded, registry)
+    ledgers = _list_ledgers(recorded, folder, registry)
     with show_steps() as on_progress:
-        return make_again(recorded, base=folder, on_progress=on_progress, ledgers=ledgers)
+        return make_again(
+            recorded, base=folder, on_progress=on_progress, ledgers=ledgers, ledger=ledger
+        )
 
 
 def _describe_match(found: "Verification", recorded: ModelPackage) -> str:

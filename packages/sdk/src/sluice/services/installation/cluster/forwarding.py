@@ -7,7 +7,7 @@ from typing import Final
 from sluice_base.masking import hide_passwords
 from sluice_kube.errors import ClusterError
 
-from sluice.services.installation.cluster.services import ClusterServices, connect
+from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn

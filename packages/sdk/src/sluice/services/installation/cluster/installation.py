@@ -1,26 +1,49 @@
 """The installation in a cluster."""
 
-from collections.abc import Callable
-from pathlib import Path
-from typing import cast
+from __future__ import annotations
 
+import os
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from sluice_base.environment import PROXY_BYPASS
+from sluice_base.text import Text
 from sluice_core.api.load import Documents
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.client import KubernetesClient
+from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import PENDING_AUDIT
 from typing_extensions import override
 
 from sluice.services.installation.cluster.apply import apply_documents, delete_object
 from sluice.services.installation.cluster.objects import ClusterObjects
-from sluice.services.installation.cluster.services import log_in
+from sluice.services.installation.cluster.presence import warn_if_not_installed
+from sluice.services.installation.cluster_services import connect, log_in
 from sluice.services.installation.interface import Installation, Objects
-from sluice.services.installation.target import Target
+from sluice.services.installation.router import Router
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.messages.notices import warn, warn_about_variable
+
+if TYPE_CHECKING:
+    from sluice_ledger.audit.checkpoint import Checkpoint
+    from sluice_ledger.interface import Ledger
+
+    from sluice.services.installation.access import Access
+    from sluice.services.installation.registry import Registry
+    from sluice.services.installation.token_store import FileStore, SecretStore
 
 
 class ClusterInstallation(Installation):
     """One namespace of a cluster, with the user's credentials."""
 
-    refresh_seconds = 2.0
+    refresh_seconds, poll_seconds, monitor_seconds = 2.0, 2.0, 10.0
+    retraining_example = "cronJob: NAME"
 
     @override
     def exists(self) -> bool:
@@ -82,3 +105,146 @@ class ClusterInstallation(Installation):
     @override
     def ensure_running(self, workspace: Path) -> None:
         pass
+
+    @override
+    def create(self) -> None:
+        pass
+
+    @override
+    def is_listening(self) -> bool:
+        return True
+
+    @override
+    def warn_if_absent(self) -> None:
+        warn_if_not_installed(self._target)
+
+    @override
+    def find_workspace(self, default: Path | None = None) -> Path:
+        return default or self._target.workspace or DEFAULT_WORKSPACE
+
+    @override
+    def check_workspace(self, workspace: Path) -> None:
+        pass
+
+    @override
+    def request_action(
+        self,
+        rollouts: Rollouts,
+        name: str,
+        verb: ActionVerb,
+        revision: str,
+        reason: str,
+        *,
+        key: str,
+        step: int | None,
+    ) -> Action:
+        by = self.find_user(rollouts)
+        return rollouts.ask(name, verb, revision, reason, by, key=key, step=step)
+
+    @override
+    @contextmanager
+    def share_login(self) -> Iterator[Target]:
+        from sluice.services.installation.cluster.access import open_session
+
+        with PROXY_BYPASS:  # otherwise port-forwards would change variables that other threads read
+            yield replace(self._target, session=open_session(self._target))
+
+    @override
+    def open_access(self) -> Access:
+        from sluice.services.installation.cluster.access import ClusterAccess
+
+        return ClusterAccess(self._target)
+
+    @override
+    def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
+        from sluice.services.installation.cluster.ledger import open_cluster_ledger
+
+        return open_cluster_ledger(self._target, role)
+
+    @override
+    def read_retention(self) -> timedelta | None:
+        from sluice_ledger.http_client import HttpLedger
+
+        with self.open_ledger("operator") as ledger:
+            return ledger.read_retention_limit() if isinstance(ledger, HttpLedger) else None
+
+    @override
+    def locate_pending_events(self, role: str) -> tuple[Path, str]:
+        from sluice_ledger.audit import derive_event_id
+
+        api, namespace, _ = log_in(self._target)
+        name = derive_event_id(api.host, namespace, role)
+        state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
+        return state / "sluice" / PENDING_AUDIT / name, namespace
+
+    @override
+    def load_checkpoints(self) -> dict[str, list[Checkpoint]]:
+        from sluice_ledger.audit.checkpoint import CONFIG_MAP_KEY, parse_checkpoints
+
+        with connect(self._target) as installation:
+            name = installation.find_checkpoint_map()
+            try:
+                text = installation.read_config_map(name).get(CONFIG_MAP_KEY, "")
+            except ForbiddenError:
+                warn(f"you may not read the ConfigMap {name}, which has the kept checkpoints")
+                return {}
+        place = f"ConfigMap {name}"
+        return {place: parse_checkpoints(text, place)} if text.strip() else {}
+
+    @override
+    def open_registry(
+        self, workspace: Path, named: str | None, *, store: bool
+    ) -> AbstractContextManager[Registry]:
+        from sluice.services.installation.cluster.registry import open_registry
+
+        return open_registry(self._target, named, store=store)
+
+    @override
+    def open_served_registry(self, workspace: Path) -> AbstractContextManager[Registry]:
+        return self.open_registry(workspace, "", store=True)
+
+    @override
+    def prepare_registry(self, workspace: Path) -> str:
+        return ""
+
+    @override
+    @contextmanager
+    def locate_online_store(self) -> Iterator[str]:
+        from sluice_features.online import STORE_VARIABLE, find_store_url
+
+        if not os.environ.get(STORE_VARIABLE):
+            with connect(self._target) as services:
+                yield services.open_feature_store()
+            return
+        if "KUBERNETES_SERVICE_HOST" not in os.environ:  # in a Pod, the variable is normal
+            warn_about_variable(STORE_VARIABLE, "online store")
+        yield find_store_url(os.environ, self._target.home)
+
+    @override
+    def open_router(self, name: str) -> AbstractContextManager[Router]:
+        from sluice.services.installation.cluster.gateway import open_gateway
+
+        return open_gateway(self._target, name)
+
+    @override
+    def open_tokens(self, rollouts: Rollouts, secret: str, key: str) -> FileStore | SecretStore:
+        from sluice.services.installation.token_store import SecretStore
+
+        return SecretStore(rollouts.cluster, rollouts.namespace, secret, key)
+
+    @override
+    def advise_on_controller(self) -> str:
+        return Text("run {} to find out why", format_hint(self._target, "doctor"))
+
+    @override
+    def format_monitor_check(self) -> str:
+        # The doctor needs Sluice's namespace, not the model's.
+        cluster = Target(kubeconfig=self._target.kubeconfig, context=self._target.context)
+        return cluster.format_command("doctor")
+
+    @override
+    def format_retention_change(self, days: int) -> str:
+        return (
+            "`helm upgrade` for Sluice with"
+            f" `--reuse-values --set ledger.settings.retentionDays={days}`"
+        )

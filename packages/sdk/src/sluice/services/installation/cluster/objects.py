@@ -13,7 +13,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, name_of
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.laptop.home import TEMPLATES
 
-from sluice.services.installation.cluster.services import log_in
+from sluice.services.installation.cluster_services import log_in
 from sluice.services.installation.target import Target
 
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"

@@ -8,7 +8,7 @@ from sluice_kube.errors import LoginError
 from sluice_kube.login import find_pod_server
 from sluice_kube.resources import NAMESPACE, name_of
 
-from sluice.services.installation.cluster.services import OPTIONS
+from sluice.services.installation.cluster_services import OPTIONS
 from sluice.services.installation.namespace_finder import NamespaceFinder
 from sluice.services.installation.target import Backends, Session, Target
 

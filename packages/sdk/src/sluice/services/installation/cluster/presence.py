@@ -13,13 +13,13 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
-    from sluice.services.installation.cluster.services import ClusterServices
+    from sluice.services.installation.cluster_services import ClusterServices
 
 
 @contextmanager
 def connect_if_installed(target: Target) -> Iterator["ClusterServices | None"]:
     """Open the installation, or warn and yield None if the user can see none in the namespace."""
-    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
     with ExitStack() as resources:
         installation = None
@@ -34,9 +34,7 @@ def connect_if_installed(target: Target) -> Iterator["ClusterServices | None"]:
 
 def warn_if_not_installed(target: Target) -> None:
     """Warn if the target is a namespace without Sluice, which is usually a mistyped name."""
-    if not target.is_cluster:
-        return
-    from sluice.services.installation.cluster.services import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
     try:
         with connect(target):

@@ -12,6 +12,7 @@ from pathlib import Path
 from threading import Lock, Thread
 from typing import Any
 
+from sluice_base.environment import read_user_variables
 from sluice_base.errors import CODE_MARK
 from sluice_core.errors import SpecError
 from sluice_core.local.exit_watch import watch_exit
@@ -23,8 +24,6 @@ from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
-from sluice.services.installation.environment import read_user_variables
-from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.notices import inform, warn
 
 DEFAULT_PORT = 9000
@@ -151,12 +150,6 @@ def _wait_for_endpoint(home: Home) -> Endpoint | None:
             raise already_running_error(home, pid)
         time.sleep(0.05)
     return endpoint
-
-
-def find_workspace(target: Target) -> Path:
-    """Return the workspace of the running installation, or else the specified or default one."""
-    endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
-    return (endpoint and endpoint.workspace) or target.workspace or DEFAULT_WORKSPACE
 
 
 def check_workspace(folder: Path, workspace: Path) -> None:

@@ -1,25 +1,49 @@
 """The installation of local mode."""
 
-from collections.abc import Callable
-from pathlib import Path
+from __future__ import annotations
 
+import os
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_core.api.load import Documents
+from sluice_core.types import Action, ActionVerb
 from sluice_core.user import find_user
 from sluice_kube.resources import Object
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 from typing_extensions import override
 
 from sluice.services.installation.home import open_home
 from sluice.services.installation.interface import Installation, Objects
 from sluice.services.installation.local import control
 from sluice.services.installation.local.apply import apply_documents, delete_object
-from sluice.services.installation.target import Target
+from sluice.services.installation.local.checkpoints import COPY_VARIABLE, list_checkpoint_files
+from sluice.services.installation.router import Router
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.messages.notices import warn
+
+if TYPE_CHECKING:
+    from sluice_ledger.audit.checkpoint import Checkpoint
+    from sluice_ledger.interface import Ledger
+
+    from sluice.services.installation.access import Access
+    from sluice.services.installation.registry import Registry
+    from sluice.services.installation.token_store import FileStore, SecretStore
 
 
 class LocalInstallation(Installation):
     """A state directory."""
 
-    refresh_seconds = 0.5
+    refresh_seconds, poll_seconds, monitor_seconds = 0.5, 0.1, 1.0
+    retraining_example = "project: sluice.yaml"
 
     @override
     def exists(self) -> bool:
@@ -73,3 +97,137 @@ class LocalInstallation(Installation):
     @override
     def ensure_running(self, workspace: Path) -> None:
         control.ensure_running(self._target.home, workspace)
+
+    @override
+    def create(self) -> None:
+        open_home(self._target.home).create()
+
+    @override
+    def is_listening(self) -> bool:
+        return control.find_endpoint(Home(root=self._target.home)) is not None
+
+    @override
+    def warn_if_absent(self) -> None:
+        pass
+
+    @override
+    def find_workspace(self, default: Path | None = None) -> Path:
+        endpoint = control.find_endpoint(Home(root=self._target.home))
+        running = endpoint and endpoint.workspace
+        return running or default or self._target.workspace or DEFAULT_WORKSPACE
+
+    @override
+    def check_workspace(self, workspace: Path) -> None:
+        control.check_workspace(self._target.home, workspace)
+
+    @override
+    def request_action(
+        self,
+        rollouts: Rollouts,
+        name: str,
+        verb: ActionVerb,
+        revision: str,
+        reason: str,
+        *,
+        key: str,
+        step: int | None,
+    ) -> Action:
+        return open_home(self._target.home).ask(name, verb, revision, reason, key, step=step)
+
+    @override
+    @contextmanager
+    def share_login(self) -> Iterator[Target]:
+        yield self._target
+
+    @override
+    def open_access(self) -> Access:
+        from sluice.services.installation.local.access import LocalAccess
+
+        return LocalAccess(self._target)
+
+    @override
+    def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
+        from sluice.services.installation.local.ledger import open_local_ledger
+
+        return closing(open_local_ledger(self._target, may_create=may_create))
+
+    @override
+    def read_retention(self) -> timedelta | None:
+        return Home(root=self._target.home).read_retention()
+
+    @override
+    def locate_pending_events(self, role: str) -> tuple[Path, str]:
+        return self._target.home / PENDING_AUDIT, NAMESPACE
+
+    @override
+    def load_checkpoints(self) -> dict[str, list[Checkpoint]]:
+        from sluice_ledger.audit.copies import read_checkpoints
+
+        files = list_checkpoint_files(self._target.home)
+        for missing in (one for one in files[1:] if not one.exists()):
+            warn(f"{missing}, which {COPY_VARIABLE} names, does not exist")
+        return {str(one): read_checkpoints(one) for one in files if one.exists()}
+
+    @override
+    @contextmanager
+    def open_registry(
+        self, workspace: Path, named: str | None, *, store: bool
+    ) -> Iterator[Registry]:
+        from sluice.services.installation.model_registry import tracking_uri
+        from sluice.services.installation.registry import Registry, find_user_registry
+
+        has_own = named is None or self.has_registry(workspace)
+        uri = named or ("" if has_own else find_user_registry())
+        yield Registry(
+            uri=uri or tracking_uri(workspace),
+            place=hide_passwords(uri) or str(workspace),
+            target=self._target,
+            workspace=None if uri else workspace,
+        )
+
+    @override
+    def open_served_registry(self, workspace: Path) -> AbstractContextManager[Registry]:
+        return self.open_registry(workspace, None, store=True)
+
+    @override
+    def prepare_registry(self, workspace: Path) -> str:
+        from sluice_components.workspace import make_workspace
+
+        make_workspace(workspace)
+        return str(workspace.absolute() / "artifacts")
+
+    @override
+    @contextmanager
+    def locate_online_store(self) -> Iterator[str]:
+        from sluice_features.online import find_store_url
+
+        yield find_store_url(os.environ, self._target.home)
+
+    @override
+    @contextmanager
+    def open_router(self, name: str) -> Iterator[Router]:
+        from sluice.services.installation.local.router import find_router, read_example
+
+        home = self._target.home
+        yield Router(url=find_router(home), find_example=partial(read_example, home))
+
+    @override
+    def open_tokens(self, rollouts: Rollouts, secret: str, key: str) -> FileStore | SecretStore:
+        from sluice.services.installation.token_store import FileStore
+
+        home = Home(root=self._target.home)
+        return FileStore(home, home.locate_tokens(secret, key))
+
+    @override
+    def advise_on_controller(self) -> str:
+        return Text("run {sluice up}")
+
+    @override
+    def format_monitor_check(self) -> str:
+        if not self.is_running():
+            return self._target.format_command("up")
+        return shlex.join(["tail", str(self._target.home / "logs" / "controller.log")])
+
+    @override
+    def format_retention_change(self, days: int) -> str:
+        return format_hint(self._target, "ledger", "retention", str(days))

@@ -10,6 +10,11 @@ from functools import cached_property
 from typing import Final
 from urllib.parse import urlsplit
 
+from sluice_base.environment import (
+    PROXY_BYPASS,
+    override_variables,
+    read_user_variables,
+)
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.error_response import USER_REMEDY
 from sluice_kube.errors import ClusterError, ForbiddenError, UnavailableError
@@ -27,11 +32,6 @@ from sluice_kube.resources import (
 )
 from typing_extensions import override
 
-from sluice.services.installation.environment import (
-    PROXY_BYPASS,
-    override_variables,
-    read_user_variables,
-)
 from sluice.services.installation.target import Backends, Target
 
 OPTIONS: Final = ClientOptions(

@@ -14,13 +14,13 @@ from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_package.example_requests import build_example_inputs
 
-from sluice.services.installation.cluster.services import ClusterServices, connect
+from sluice.services.installation.cluster.registry import provide_store
+from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
-from sluice.services.installation.registry_access import provide_store
+from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import warn
-from sluice.services.serving.served_model import Router
 
 
 @contextmanager

@@ -1,6 +1,7 @@
-"""Changes environment variables temporarily, in a process whose threads may all call Sluice.
+"""Changes environment variables, in a process whose threads may all call Sluice.
 
 MLflow, boto3 and Arrow read the address and credentials of a store only from the environment.
+Sluice passes its own values as arguments instead.
 """
 
 import os
@@ -9,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import Final
 
+NO_TELEMETRY: Final = {"MLFLOW_DISABLE_TELEMETRY": "true"}
 STORE_LOCK: Final = threading.RLock()
 """Held while a cluster's registry or store is in use, because the variables fit only one call."""
 _CHANGING: Final = threading.RLock()
@@ -49,17 +51,34 @@ def override_variables(values: Mapping[str, str | None]) -> Iterator[None]:
         before = {name: os.environ.get(name) for name in values}
         first = before.keys() - _ORIGINALS.keys()
         _ORIGINALS.update({name: before[name] for name in first})
-        _set_variables(values)
+        set_variables(values)
     try:
         yield
     finally:
         with _CHANGING:
-            _set_variables(before)
+            set_variables(before)
             for name in first:
                 del _ORIGINALS[name]
 
 
-def _set_variables(values: Mapping[str, str | None]) -> None:
+@contextmanager
+def override_defaults(values: Mapping[str, str]) -> Iterator[None]:
+    """Set the variables that are not set yet, for the duration of the block."""
+    with ExitStack() as stack:
+        with _CHANGING:
+            unset = {name: value for name, value in values.items() if name not in os.environ}
+            stack.enter_context(override_variables(unset))
+        yield
+
+
+def set_defaults(values: Mapping[str, str]) -> None:
+    """Set the variables that are not set yet, for a library that reads them on import."""
+    for name, value in values.items():
+        os.environ.setdefault(name, value)
+
+
+def set_variables(values: Mapping[str, str | None]) -> None:
+    """Set variables for the rest of the process. None removes a variable."""
     for name, value in values.items():
         if value is None:
             os.environ.pop(name, None)

@@ -1,0 +1,117 @@
+"""Messages that name commands and options, which each front end shows in its own syntax."""
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from string import Formatter
+from typing import Any, Self
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A `sluice` command."""
+
+    words: Sequence[str]
+    selection: Sequence[str] = ()
+    """The options that select the installation. A Python client has these already."""
+
+
+@dataclass(frozen=True, slots=True)
+class Option:
+    """An option of the current command."""
+
+    flag: str
+    value: str = ""
+    """A value, `KEY=VALUE`, or a placeholder in capitals."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Phrase:
+    """Advice that differs between the front ends in more than its syntax."""
+
+    cli: str
+    python: str
+
+
+Part = str | Command | Option | Phrase
+
+
+class Text(str):
+    """A message in the wording of the command line, which keeps the parts that it was made of.
+
+    In the template, `{sluice up}` is a command, `{--home}` is an option, and `{}` is the next
+    value. Values are never parsed, so a user's text stays as it is. `+` and `join_texts` keep the
+    parts, but f-strings and other string methods return a plain string.
+    """
+
+    __slots__ = ("parts",)
+
+    parts: tuple[Part, ...]
+
+    def __new__(cls, template: str, /, *values: object) -> Self:
+        """Fill in a template. A value may be a part, another text or an exception."""
+        parts = tuple(_split(template, iter(values)))
+        text = super().__new__(cls, "".join(map(format_part, parts)))
+        text.parts = parts
+        return text
+
+    def __add__(self, other: str) -> "Text":  # type: ignore[explicit-override]  # needs Python 3.12
+        """Append a string."""
+        return Text("{}{}", self, other)
+
+    def __radd__(self, other: str) -> "Text":
+        """Prepend a string."""
+        return Text("{}{}", other, self)
+
+    def __reduce__(self) -> tuple[Any, ...]:  # type: ignore[explicit-override]  # as above
+        """Copy and pickle the parts."""
+        return Text, ("{}" * len(self.parts), *self.parts)
+
+
+def join_texts(separator: str, texts: Iterable[object]) -> Text:
+    """Join texts like `str.join`, and keep their parts."""
+    values = [one for text in texts for one in (separator, text)][1:]
+    return Text("{}" * len(values), *values)
+
+
+def get_text(error: BaseException) -> str:
+    """Return the message of an exception. Unlike `str`, this keeps its parts."""
+    match error.args:
+        case [Text() as text]:
+            return text
+    return str(error)
+
+
+def format_part(part: Part) -> str:
+    """Return a part as the command line and the console show it."""
+    match part:
+        case Command(words, selection):
+            return f"`{shlex.join(['sluice', *words, *selection])}`"
+        case Option(flag, value):
+            return f"{flag} {shlex.quote(value)}" if value else flag
+        case Phrase():
+            return part.cli
+        case str():
+            return part
+
+
+def _split(template: str, values: Iterator[object]) -> Iterator[Part]:
+    formatter = Formatter()
+    for literal, field, spec, conversion in formatter.parse(template):
+        yield literal
+        if field:
+            first, *rest = field.split()
+            yield Command(rest) if first == "sluice" else Option(first, *rest)
+        elif field is not None:
+            yield from _to_parts(formatter.convert_field(next(values), conversion), spec or "")
+
+
+def _to_parts(value: object, spec: str) -> tuple[Part, ...]:
+    value = get_text(value) if isinstance(value, BaseException) else value
+    if isinstance(value, Text):
+        return value.parts
+    return (value if isinstance(value, Command | Option | Phrase) else format(value, spec),)
+
+
+USE_CLUSTER = Phrase(cli="add -n NAMESPACE", python="use `Client(namespace=...)`")
+TRY_AGAIN = Phrase(cli="run the command again", python="try again")

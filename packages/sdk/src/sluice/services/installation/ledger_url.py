@@ -1,0 +1,15 @@
+"""Checks the URL of a ledger that the user has specified."""
+
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.url import find_sqlite_file
+
+
+def require_ledger_file(url: str, setting: str) -> None:
+    """Refuse the URL of a SQLite file that does not exist, because opening would create it."""
+    file = find_sqlite_file(url)
+    if file and not file.exists():
+        raise LedgerError(
+            f"there is no ledger at {file.resolve()}; check the path in {setting}, or omit"
+            f" {setting} to use the installation's ledger",
+            code="LedgerNotFound",
+        )

@@ -1,0 +1,28 @@
+"""Opens the ledger of a state directory."""
+
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.url import open_ledger
+from sluice_operator.laptop.home import Home
+
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import warn
+
+
+def open_local_ledger(target: Target, *, may_create: bool) -> Ledger:
+    """See `Installation.open_ledger`."""
+    home = Home(root=target.home)
+    if not (home.root / "ledger.db").exists():
+        # Labels may arrive before the first `sluice up`.
+        if not (may_create and (target.is_home_given or home.deployments())):
+            raise LedgerError(
+                f"there is no ledger in {home.root.resolve()}; add -n NAMESPACE for a cluster,"
+                " specify the state directory with --home, or a remote ledger with --ledger",
+                code="LedgerNotFound",
+            )
+        warn(
+            f"creating a new ledger in {home.root.resolve()}; to use another one, add -n NAMESPACE"
+            " for a cluster, or specify the state directory with --home"
+        )
+    home.create()
+    return open_ledger(home.ledger_url)
