@@ -26,6 +26,7 @@ their callers report as one of these errors. Any other exception is a bug.
 from collections.abc import Iterable
 
 from sluice_base.errors import CodedError
+from sluice_base.text import get_text
 from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
 
 from sluice_components.problem import Problem
@@ -38,8 +39,10 @@ class ComponentError(CodedError):
 class ProjectError(ComponentError):
     """The project file is invalid. The message lists every problem with its line."""
 
-    def __init__(self, *args: object, code: str = "", problems: Iterable[Problem] = ()) -> None:
-        super().__init__(*args, code=code)
+    def __init__(
+        self, *args: object, code: str = "", hint: str = "", problems: Iterable[Problem] = ()
+    ) -> None:
+        super().__init__(*args, code=code, hint=hint)
         self.problems = tuple(problems)
         """The code and key of each problem, in file order. Empty if the file was not validated."""
 
@@ -59,16 +62,19 @@ class ExportError(ComponentError):
 class DataError(ComponentError):
     """A problem with the data prevents the stage from continuing."""
 
-    def __init__(self, message: str = "", without_data: str = "", *, code: str = "") -> None:
+    def __init__(
+        self, message: str = "", without_data: str = "", *, code: str = "", hint: str = ""
+    ) -> None:
         """Keep a second message for tables with personal columns.
 
         Args:
             message: The error message.
             without_data: The message without any data values, if it contains some.
             code: Stable identifier of the cause.
+            hint: What to do about it.
         """
-        super().__init__(message, code=code)
-        self.without_data = without_data or message
+        super().__init__(message, code=code, hint=hint)
+        self.without_data = without_data or get_text(self)
 
 
 class SourceError(DataError):

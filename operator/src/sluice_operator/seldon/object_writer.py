@@ -166,6 +166,7 @@ class ObjectWriter:
                 f"the API server rejected {self._format_name(kind, name)}: {error}", code=error.code
             ) from error
         except ClusterError as error:
+            error.problem = f"{self._format_name(kind, name)}: {error.problem}"
             error.args = (f"{self._format_name(kind, name)}: {error}", *error.args[1:])
             raise
 

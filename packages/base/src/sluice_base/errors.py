@@ -41,16 +41,17 @@ class CodedError(Exception):
         if hint:
             self.args = (self.problem + "; " + hint,)
 
+    @classmethod
+    def wrap(cls, error: "CodedError", prefix: str = "") -> Self:
+        """Return another error as this class. The prefix adds context, such as a file's name."""
+        other = cls(prefix + error.problem, code=error.code, hint=error.hint)
+        other.cause_code, other.params = error.cause_code, error.params
+        return other
+
     def with_hint(self, hint: str) -> Self:
         """Return a copy with another hint, for a caller that knows a better remedy."""
         other = copy(self)
         other.hint, other.args = hint, (self.problem + "; " + hint,)
-        return other
-
-    def with_prefix(self, prefix: str) -> Self:
-        """Return a copy whose problem starts with a prefix, such as the name of a file."""
-        other = copy(self)
-        other.problem, other.args = prefix + self.problem, (prefix + get_text(self),)
         return other
 
     def __reduce__(self) -> tuple[Any, ...]:  # type: ignore[explicit-override]  # needs Python 3.12

@@ -44,8 +44,10 @@ class LoginError(ClusterError):
 class UnavailableError(ClusterError):
     """The API server did not respond, or responded that the client should retry later."""
 
-    def __init__(self, message: str, retry_after_seconds: float = 1.0, *, code: str = "") -> None:
-        super().__init__(message, code=code)
+    def __init__(
+        self, message: str, retry_after_seconds: float = 1.0, *, code: str = "", hint: str = ""
+    ) -> None:
+        super().__init__(message, code=code, hint=hint)
         self.retry_after_seconds = retry_after_seconds
 
 

@@ -23,9 +23,11 @@ class SpoolError(LedgerError):
 class StoreError(LedgerError):
     """The store could not be opened, read or written. Its existing records are intact."""
 
-    def __init__(self, message: str, retry_after_seconds: float = 0.0, *, code: str = "") -> None:
+    def __init__(
+        self, message: str, retry_after_seconds: float = 0.0, *, code: str = "", hint: str = ""
+    ) -> None:
         """Take the retry delay that the store requested, if any, as `retry_after_seconds`."""
-        super().__init__(message, code=code)
+        super().__init__(message, code=code, hint=hint)
         self.retry_after_seconds = retry_after_seconds
 
 

@@ -150,5 +150,5 @@ def read_lineage(model: Model, registry: str = "") -> Model:
 def _read_json(source: str, path: str, registry: str) -> Any:
     if is_local(source):
         return json.loads((folder_at(source) / path).read_bytes())
-    with _configure_client(), TemporaryDirectory() as folder:
+    with override_defaults(_CLIENT_SETTINGS), TemporaryDirectory() as folder:
         return json.loads(download(f"{source}/{path}", registry, folder).read_bytes())

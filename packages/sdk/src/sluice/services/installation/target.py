@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sluice_base.text import Command, Text
+
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
 
@@ -70,15 +72,22 @@ class Target:
 
     def format_command(self, *words: str) -> str:
         """Return a shell-quoted `sluice` command for the same target."""
+        return shlex.join(["sluice", *words, *self._list_options(words)])
+
+    def name_command(self, *words: str) -> str:
+        """Return a command for the same target, as part of a message."""
+        return Text("{}", Command(words, self._list_options(words)))
+
+    def _list_options(self, words: tuple[str, ...]) -> list[str]:
         cluster = {"--kubeconfig": self.kubeconfig, "--context": self.context, "-n": self.namespace}
         options = [word for flag, value in cluster.items() if value for word in (flag, str(value))]
         if not options and self.home != HOME:
             options = ["--home", str(self.home)]
         if self.workspace and words == ("up",):
             options = ["--workspace", str(self.workspace), *options]
-        return shlex.join(["sluice", *words, *options])
+        return options
 
 
 def format_hint(target: Target, *words: str) -> str:
     """Return a command in backticks for a message. If the target is a cluster, it selects it."""
-    return f"`{(target if target.is_cluster else Target()).format_command(*words)}`"
+    return (target if target.is_cluster else Target()).name_command(*words)
