@@ -60,9 +60,9 @@ class Connections(Generic[Http]):
             return self._kind(limits=_LIMITS, verify=self._tls, trust_env=not _is_direct(host))
         except (ImportError, ValueError, httpx.InvalidURL) as error:
             raise InvalidInputError(
-                f"cannot use the proxy settings for {host}; check HTTP_PROXY, HTTPS_PROXY,"
-                " ALL_PROXY and NO_PROXY, install `httpx[socks]` for a SOCKS proxy, or pass"
-                " `http_client`",
+                f"cannot use the proxy settings for {host}",
+                hint="check HTTP_PROXY, HTTPS_PROXY, ALL_PROXY and NO_PROXY, install"
+                " `httpx[socks]` for a SOCKS proxy, or pass `http_client`",
                 code="InvalidUrl",
             ) from error
 

@@ -53,7 +53,7 @@ class People:
         """
         if isinstance(self.subject, float):
             raise InvalidInputError(
-                "`subject` is a float; use a string or an integer", code="InvalidSubject"
+                "`subject` is a float", hint="use a string or an integer", code="InvalidSubject"
             )
         headers = {}
         names = (USER_HEADER, SUBJECT_HEADER, SUBJECT_COLUMN_HEADER)
@@ -62,8 +62,8 @@ class People:
             headers[header] = key = "" if value is None else str(value)
             if key != key.strip() or not key.isprintable():
                 raise InvalidInputError(
-                    f"`{one.name}` has a control character, or begins or ends with a space; remove"
-                    " it, because an HTTP header cannot contain it",
+                    f"`{one.name}` has a control character, or begins or ends with a space",
+                    hint="remove it, because an HTTP header cannot contain it",
                     code="InvalidUser" if header == USER_HEADER else "InvalidSubject",
                 )
         return headers
@@ -87,8 +87,8 @@ class Server:
         token = (self.token() if callable(self.token) else self.token).strip()
         if not re.fullmatch(r"[!-~]*", token):
             raise InvalidInputError(
-                "the token contains spaces or special characters; pass only the token itself,"
-                " without `Bearer`",
+                "the token contains spaces or special characters",
+                hint="pass only the token itself, without `Bearer`",
                 code="InvalidToken",
             )
         headers = {"authorization": token and f"Bearer {token}"}
@@ -232,7 +232,7 @@ def format_id(value: object, name: str) -> str:
     """
     if isinstance(value, float) or value is None or not str(value):
         raise InvalidInputError(
-            f"`{name}` is {value!r}; use a non-empty string or an integer", code="InvalidId"
+            f"`{name}` is {value!r}", hint="use a non-empty string or an integer", code="InvalidId"
         )
     return str(value)
 

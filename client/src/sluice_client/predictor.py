@@ -105,7 +105,8 @@ class _Base(Generic[Http]):
             if request.fallback:
                 raise InvalidInputError(
                     f"a fallback responded to {request.request_id!r}, so the ledger has no"
-                    f" prediction for this {kind}; skip predictions whose `fallback` is set",
+                    f" prediction for this {kind}",
+                    hint="skip predictions whose `fallback` is set",
                     code="UnknownRequestId",
                 )
             row, request = request.row, request.request_id
@@ -113,7 +114,9 @@ class _Base(Generic[Http]):
         for name, value in record.items():
             if (plain := to_json_value(value, name)) is None:
                 raise InvalidInputError(
-                    f"`{name}` is missing; send the {kind} when it is known", code="EmptyValue"
+                    f"`{name}` is missing",
+                    hint=f"send the {kind} when it is known",
+                    code="EmptyValue",
                 )
             record[name] = plain
         result = yield from submit(self._ledger, kind, record)
@@ -371,7 +374,8 @@ def _parse_url(text: str, argument: str) -> httpx.URL:
         if url.scheme in {"http", "https"} and url.host and "/v2/models/" not in url.path:
             return url
     raise InvalidInputError(
-        f"`{argument}` is not a base URL; use the form http://HOST:PORT, without /v2/models/NAME",
+        f"`{argument}` is not a base URL",
+        hint="use the form http://HOST:PORT, without /v2/models/NAME",
         code="InvalidUrl",
     )
 
@@ -386,5 +390,7 @@ def _read_ledger_token() -> str:
         return Path(file).read_text("utf-8")
     except (OSError, UnicodeError) as error:
         raise InvalidInputError(
-            f"cannot read SLUICE_LEDGER_TOKEN_FILE: {error}; check the path", code="InvalidToken"
+            f"cannot read SLUICE_LEDGER_TOKEN_FILE: {error}",
+            hint="check the path",
+            code="InvalidToken",
         ) from error

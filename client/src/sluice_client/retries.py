@@ -155,13 +155,13 @@ def _read_retry_after(response: httpx.Response) -> float | None:
 def _describe_failure(request: Request, error: httpx.RequestError) -> UnavailableError:
     if isinstance(error, httpx.ReadTimeout | httpx.WriteTimeout | httpx.PoolTimeout):
         return UnavailableError(
-            f"{request.shown_url} did not respond within the timeout; check the server's load, or"
-            " increase the timeout",
+            f"{request.shown_url} did not respond within the timeout",
+            hint="check the server's load, or increase the timeout",
             code="RequestTimeout",
         )
     return UnavailableError(
-        f"{request.shown_url} is unreachable: {str(error) or type(error).__name__}; check the URL"
-        " and that the server is running",
+        f"{request.shown_url} is unreachable: {str(error) or type(error).__name__}",
+        hint="check the URL and that the server is running",
         code="EndpointUnavailable",
     )
 
@@ -190,6 +190,7 @@ def raise_for_status(request: Request, response: httpx.Response, advice: str = "
 def build_unexpected(request: Request, expected: str) -> SluiceError:
     """Return the exception for a successful response that has the wrong content."""
     return SluiceError(
-        f"{request.shown_url} did not return a valid {expected} response; check the URL",
+        f"{request.shown_url} did not return a valid {expected} response",
+        hint="check the URL",
         code="UnexpectedResponse",
     )

@@ -35,13 +35,13 @@ def to_json_value(value: Any, name: str = "value") -> Any:
         return value.isoformat()
     if not isinstance(value, float | Decimal):
         raise InvalidInputError(
-            f"{name}: cannot send a value of type {type(value).__name__}; use a number, a string,"
-            " a Boolean, a date or None",
+            f"{name}: cannot send a value of type {type(value).__name__}",
+            hint="use a number, a string, a Boolean, a date or None",
             code="InvalidValue",
         )
     if math.isinf(value):
         raise InvalidInputError(
-            f"{name}: {value} is not finite; use None for a missing value", code="NotFinite"
+            f"{name}: {value} is not finite", hint="use None for a missing value", code="NotFinite"
         )
     return None if math.isnan(value) else float(value)
 
@@ -81,13 +81,13 @@ def build_columns(records: Sequence[Record]) -> dict[str, list[Any]]:
         InvalidInputError: There are no records, their fields differ, or a value is invalid.
     """
     if not records:
-        raise InvalidInputError("there are no records; send at least one", code="NoRows")
+        raise InvalidInputError("there are no records", hint="send at least one", code="NoRows")
     for row, record in enumerate(records):
         _require_record(record)
         if different := sorted(map(str, record.keys() ^ records[0].keys())):
             raise InvalidInputError(
-                f"records 0 and {row} differ in the fields {', '.join(different)}; give all records"
-                " the same fields, and use None for a missing value",
+                f"records 0 and {row} differ in the fields {', '.join(different)}",
+                hint="give all records the same fields, and use None for a missing value",
                 code="MissingField",
             )
     return {
@@ -99,8 +99,8 @@ def build_columns(records: Sequence[Record]) -> dict[str, list[Any]]:
 def _require_record(record: object) -> None:
     if not isinstance(record, Mapping):
         raise InvalidInputError(
-            f"a record must be a dict of field names and values, not {type(record).__name__}; use"
-            ' `predict_many` for a list, and `to_dict("records")` to convert a DataFrame',
+            f"a record must be a dict of field names and values, not {type(record).__name__}",
+            hint='use `predict_many` for a list, and `to_dict("records")` to convert a DataFrame',
             code="NotARecord",
         )
 

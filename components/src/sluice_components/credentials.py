@@ -81,9 +81,9 @@ def find_secret(name: str) -> str:
 def _read_variable(name: str) -> str:
     if not (value := find_secret(name)):
         raise SecretError(
-            f"the environment variable {name} is not set, but a data source needs it; set it, or "
-            f"set {name}_FILE to a file that contains the value; in a cluster, add it to the "
-            "Secret of the pipeline steps",
+            f"the environment variable {name} is not set, but a data source needs it",
+            hint=f"set it, or set {name}_FILE to a file that contains the value; in a cluster, add"
+            " it to the Secret of the pipeline steps",
             code="MissingVariable",
         )
     return value
@@ -107,7 +107,8 @@ def _content(path: str, name: str) -> str:
         return Path(path).read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
         raise SecretError(
-            f"{path}: cannot read the secret file ({error}); check {name}_FILE",
+            f"{path}: cannot read the secret file ({error})",
+            hint=f"check {name}_FILE",
             code="UnreadableSecret",
         ) from error
 

@@ -75,8 +75,8 @@ class Dataset:
         parts = tuple(path / name for name in manifest.get("parts", ()))
         if manifest.get("digest_version") != DIGEST_VERSION or not all(map(Path.exists, parts)):
             raise SourceError(
-                f"{path}: the table is incomplete, or a later release of Sluice wrote it; delete "
-                "it, and train again",
+                f"{path}: the table is incomplete, or a later release of Sluice wrote it",
+                hint="delete it, and train again",
                 code="DamagedDataset",
             )
         return cls(parts=parts, engine=manifest["engine"])

@@ -85,12 +85,14 @@ def _require_feast_names(specs: Sequence[ViewSpec]) -> None:
         columns = [*(key.name for key in spec.keys), *spec.features]
         if odd := [one for one in columns if one == TIME or re.search("[:@]", one)]:
             raise ExportError(
-                f"view {spec.name!r}: Feast cannot use the column name {odd[0]!r}; rename it",
+                f"view {spec.name!r}: Feast cannot use the column name {odd[0]!r}",
+                hint="rename it",
                 code="UnsupportedName",
             )
         if names.count(name) > 1:
             raise ExportError(
-                f"several views would be named {name!r} in Feast; rename one of them",
+                f"several views would be named {name!r} in Feast",
+                hint="rename one of them",
                 code="UnsupportedName",
             )
 
@@ -104,8 +106,8 @@ def _require_free_files(views: Sequence[OnlineView], folder: Path) -> None:
     for file in taken:
         if file.exists():
             raise ExportError(
-                f"{file} exists and is not from an earlier export; move it, or choose another "
-                "folder with --to",
+                f"{file} exists and is not from an earlier export",
+                hint="move it, or choose another folder with --to",
                 code="FileExists",
             )
 

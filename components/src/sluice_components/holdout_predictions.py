@@ -173,8 +173,8 @@ def predict_holdout(
         predicted = _positions(class_texts(np.asarray(estimator.predict(columns))), classes)
     elif probability is None:
         raise ModelError(
-            f"`target.threshold` requires probabilities, but {type(estimator).__name__} has none;"
-            " remove it, or choose an estimator that has `predict_proba`",
+            f"`target.threshold` requires probabilities, but {type(estimator).__name__} has none",
+            hint="remove it, or choose an estimator that has `predict_proba`",
             code="NoProbabilities",
         )
     else:

@@ -96,8 +96,9 @@ def locate_version(client: Any, version: Any) -> str:
         source = _resolve_reference(client, source)
     except MlflowException as error:
         raise RegistrationError(
-            f"{uri}: cannot resolve its source {source}: {error.message}; if the runs are on "
-            f"another server, set {REGISTRY_URI} to the registry and {TRACKING_URI} to that server",
+            f"{uri}: cannot resolve its source {source}: {error.message}",
+            hint=f"if the runs are on another server, set {REGISTRY_URI} to the registry and"
+            f" {TRACKING_URI} to that server",
             code="ModelSourceNotFound",
         ) from error
     path = find_local_path(source)

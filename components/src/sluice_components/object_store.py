@@ -79,8 +79,8 @@ def _profile_errors() -> Iterator[None]:
         yield
     except (BotoCoreError, ClientError) as error:
         raise SourceError(
-            f"cannot use the AWS profile: {hide_passwords(str(error))}; check AWS_PROFILE, and "
-            "run `aws configure list`",
+            f"cannot use the AWS profile: {hide_passwords(str(error))}",
+            hint="check AWS_PROFILE, and run `aws configure list`",
             code="InvalidAwsProfile",
         ) from error
 

@@ -84,7 +84,8 @@ def require_fit(stated: StatedObjective, classes: int) -> None:
         )
     if stated.costs and not is_binary:
         raise TargetError(
-            f"costs require two classes, so they do not fit {target}; remove them",
+            f"costs require two classes, so they do not fit {target}",
+            hint="remove them",
             code="RequiresTwoClasses",
         )
 

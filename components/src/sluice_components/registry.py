@@ -99,7 +99,8 @@ def connect(uri: str) -> Any:
     uri = uri or find_default_uri()
     if not uri:
         raise RegistrationError(
-            f"no model registry is configured; specify its URI, or set {TRACKING_URI}",
+            "no model registry is configured",
+            hint=f"specify its URI, or set {TRACKING_URI}",
             code="RegistryNotConfigured",
         )
     addresses = find_addresses(uri)
@@ -110,8 +111,8 @@ def connect(uri: str) -> Any:
                 _prepare_sqlite(file)
             except (OSError, sqlite3.Error) as error:
                 raise RegistrationError(
-                    f"{file}: cannot open the model registry: {error}; move this file away, or "
-                    "use another location",
+                    f"{file}: cannot open the model registry: {error}",
+                    hint="move this file away, or use another location",
                     code="InvalidRegistry",
                 ) from error
         client = _open_client(addresses)
@@ -169,13 +170,14 @@ def _check_availability(uri: str) -> Iterator[None]:
     except (MlflowException, OSError) as error:
         if getattr(error, "error_code", "") in _REFUSALS:
             raise RegistrationError(
-                f"{hide_passwords(uri)}: authentication with the model registry failed "
-                f"({_root_cause(error)}); set {_name_credentials(uri)}",
+                f"{hide_passwords(uri)}: authentication with the model registry failed"
+                f" ({_root_cause(error)})",
+                hint=f"set {_name_credentials(uri)}",
                 code="AuthenticationFailed",
             ) from error
         raise RegistryUnavailableError(
-            f"{hide_passwords(uri)}: the model registry is unavailable: {_root_cause(error)}; "
-            "start it, or check the URI"
+            f"{hide_passwords(uri)}: the model registry is unavailable: {_root_cause(error)}",
+            hint="start it, or check the URI",
         ) from error
 
 
@@ -238,7 +240,8 @@ def require_aliases(uri: str) -> Iterator[None]:
         yield
     except NotImplementedError as error:
         raise RegistrationError(
-            f"{uri}: this registry supports only version numbers; use models:/NAME/NUMBER",
+            f"{uri}: this registry supports only version numbers",
+            hint="use models:/NAME/NUMBER",
             code="UnsupportedRegistry",
         ) from error
 

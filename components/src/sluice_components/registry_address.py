@@ -62,9 +62,9 @@ def refuse_catalog(uri: str) -> None:
     """
     if is_catalog(uri := uri or find_default_uri()):
         raise RegistrationError(
-            f"{hide_passwords(uri)}: Sluice can load a model version from Unity Catalog, but "
-            "cannot list or register models there; specify an MLflow server or a workspace, or "
-            f"unset {REGISTRY_URI}",
+            f"{hide_passwords(uri)}: Sluice can load a model version from Unity Catalog, but"
+            " cannot list or register models there",
+            hint=f"specify an MLflow server or a workspace, or unset {REGISTRY_URI}",
             code="UnsupportedRegistry",
         )
 

@@ -61,8 +61,8 @@ def lock_workspace(root: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise ProjectError(
-                f"{root}: another training run is using this workspace; wait for it to finish, or "
-                "pass a different --workspace",
+                f"{root}: another training run is using this workspace",
+                hint="wait for it to finish, or pass a different --workspace",
                 code="WorkspaceLocked",
             ) from None
         yield

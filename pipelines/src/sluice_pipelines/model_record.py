@@ -27,15 +27,15 @@ def read_project(recorded: ModelPackage) -> Project:
     file = recorded.folder / LINEAGE
     if recorded.is_imported:
         raise RecordError(
-            f"{file}: the model was trained elsewhere, so Sluice cannot reproduce it; run `sluice"
-            " package --from` again, and compare the digests",
+            f"{file}: the model was trained elsewhere, so Sluice cannot reproduce it",
+            hint="run `sluice package --from` again, and compare the digests",
             code="ImportedModel",
         )
     values = recorded.lineage.get("parameters", {}).get("values")
     if not values:
         raise RecordError(
-            f"{file}: `parameters.values` is missing, so the model cannot be reproduced; run"
-            " `sluice train`, and verify the new version",
+            f"{file}: `parameters.values` is missing, so the model cannot be reproduced",
+            hint="run `sluice train`, and verify the new version",
             code="MissingParameters",
         )
     try:
@@ -43,8 +43,8 @@ def read_project(recorded: ModelPackage) -> Project:
     except ValidationError as error:
         first = error.errors()[0]
         raise RecordError(
-            f"{file}: parameters.values.{format_path(first['loc'])}: {first['msg']}; verify the"
-            " model with the version of Sluice that trained it",
+            f"{file}: parameters.values.{format_path(first['loc'])}: {first['msg']}",
+            hint="verify the model with the version of Sluice that trained it",
             code="IncompatibleRecord",
         ) from error
 

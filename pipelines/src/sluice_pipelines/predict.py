@@ -74,8 +74,9 @@ def locate_in_cluster(job: BatchJob, settings: ClusterSettings) -> BatchJob:
         if ":/" in found or any(map(PurePosixPath(found).is_relative_to, settings.claims)):
             return found
         raise ProjectError(
-            f"{path}: Pods cannot access a local path; use s3://bucket/key, or set `base:"
-            " s3://bucket/folder` or `claims` in cluster.yaml",
+            f"{path}: Pods cannot access a local path",
+            hint="use s3://bucket/key, or set `base: s3://bucket/folder` or `claims` in"
+            " cluster.yaml",
             code="LocalPathInCluster",
         )
 

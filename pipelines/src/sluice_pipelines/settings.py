@@ -253,7 +253,8 @@ def read_manifest(settings: ClusterSettings, folder: Path) -> dict[str, Any]:
     for place in find_passwords(found):
         raise ProjectError(
             f"{path}: {place}: contains credentials, which anyone with access to the pipeline"
-            " could read; move them to a Secret",
+            " could read",
+            hint="move them to a Secret",
             code="InlineCredentials",
         )
     return {key: found[key] for key in ("metadata", "spec") if key in found} | {
@@ -271,7 +272,7 @@ def _read_yaml(path: Path) -> Any:
         ) from error
     except UnicodeDecodeError as error:
         raise ProjectError(
-            f"{path}: not UTF-8 text; save it as UTF-8", code="InvalidEncoding"
+            f"{path}: not UTF-8 text", hint="save it as UTF-8", code="InvalidEncoding"
         ) from error
     except yaml.YAMLError as error:
         raise ProjectError(
@@ -279,7 +280,8 @@ def _read_yaml(path: Path) -> Any:
         ) from error
     if len(documents) > 1:
         raise ProjectError(
-            f"{path}: contains {len(documents)} YAML documents; keep only one",
+            f"{path}: contains {len(documents)} YAML documents",
+            hint="keep only one",
             code="MultipleDocuments",
         )
     return documents[0] if documents else None

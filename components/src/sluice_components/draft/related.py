@@ -140,8 +140,9 @@ def _require_other_columns(main: Table, other: Table) -> None:
     first, second = ({one.name for one in table.profile.columns} for table in (main, other))
     if second <= first and len(second) >= len(first) - 1:
         raise JoinError(
-            f"{other.source.title} has the columns of {main.source.title}; to use the rows of "
-            "both, pass their folder or a pattern such as 'days/*.csv' to a single --from",
+            f"{other.source.title} has the columns of {main.source.title}",
+            hint="to use the rows of both, pass their folder or a pattern such as 'days/*.csv' to"
+            " a single --from",
             code="SameColumns",
         )
 

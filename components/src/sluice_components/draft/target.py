@@ -58,8 +58,9 @@ def find_target(profile: TableProfile, name: str | None) -> ColumnProfile:
         name = next(filter(_USUAL_NAME.fullmatch, profile.incomplete), None)
     if name is not None and (file := profile.incomplete.get(name.strip())):
         raise TargetError(
-            f"{file}: the file lacks the target column {name!r}, which other files have; add it, "
-            "select the other files with a pattern, or choose another column with --target",
+            f"{file}: the file lacks the target column {name!r}, which other files have",
+            hint="add it, select the other files with a pattern, or choose another column with"
+            " --target",
             code="UnknownColumn",
         )
     if name is None:
@@ -81,8 +82,8 @@ def set_goal(target: ColumnProfile) -> Goal:
     if target.distinct <= 1 or target.type is ColumnType.TIMESTAMP:
         what = "a date" if target.type is ColumnType.TIMESTAMP else "the same in all rows"
         raise TargetError(
-            f"{target.name!r} cannot be the target because it is {what}; choose another column "
-            "with --target",
+            f"{target.name!r} cannot be the target because it is {what}",
+            hint="choose another column with --target",
             code="UnusableTarget",
         )
     if target.type is ColumnType.FLOAT or (
@@ -93,9 +94,9 @@ def set_goal(target: ColumnProfile) -> Goal:
     most = min(_MOST_CLASSES, max(_FEW_CLASSES, cells // _ROWS_PER_CLASS))
     if target.distinct > most:
         raise TargetError(
-            f"the target {target.name!r} has {target.distinct:,} distinct values, which is too "
-            f"many classes for {cells:,} rows (at most {most}); merge some classes, or choose "
-            "another column with --target",
+            f"the target {target.name!r} has {target.distinct:,} distinct values, which is too"
+            f" many classes for {cells:,} rows (at most {most})",
+            hint="merge some classes, or choose another column with --target",
             code="TooManyClasses",
         )
     rare = tuple(value for value, count in target.values if count < _LEAST_PER_CLASS)

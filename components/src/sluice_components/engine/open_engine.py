@@ -39,8 +39,8 @@ def open_engine(settings: EngineSettings, output: Path) -> Iterator[Engine]:
         if settings.spark is not None:
             places, key = f"Spark's staging folder or {places}", "engine.spark.staging"
         raise DataError(
-            f"the disk of {places} is full; free some space, or move the workspace or `{key}` to "
-            "a larger disk",
+            f"the disk of {places} is full",
+            hint=f"free some space, or move the workspace or `{key}` to a larger disk",
             code="SpillDiskFull",
         ) from error
 

@@ -26,8 +26,9 @@ def require_unseen_rows(train: LabelledRows, holdout: LabelledRows, trained_on: 
     """
     if trained_on != train.digest:
         raise LeakageError(
-            f"the training table ({train.digest[:19]}…) is not the one that the model was trained "
-            f"on ({trained_on[:19]}…); pass that table, or train again",
+            f"the training table ({train.digest[:19]}…) is not the one that the model was trained"
+            f" on ({trained_on[:19]}…)",
+            hint="pass that table, or train again",
             code="TrainingDataMismatch",
         )
     columns = sorted(set(train.columns) & set(holdout.columns))
@@ -39,7 +40,8 @@ def require_unseen_rows(train: LabelledRows, holdout: LabelledRows, trained_on: 
         first = first or (describe_row(frame[seen]) if seen.any() else None)
     if shared:
         raise LeakageError(
-            f"data leakage: {shared} of {len(holdout.frame)} hold-out rows were used for training "
-            f"(first: {first}); evaluate on the hold-out of the same split",
+            f"data leakage: {shared} of {len(holdout.frame)} hold-out rows were used for training"
+            f" (first: {first})",
+            hint="evaluate on the hold-out of the same split",
             code="HoldoutOverlap",
         )

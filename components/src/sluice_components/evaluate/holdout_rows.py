@@ -38,9 +38,9 @@ def read_holdout(path: Path | str, reported: Iterable[str | None], classes: int)
     needed = dataset.rows * (_ROW_BYTES + _VALUE_BYTES * (classes + len(names)))
     if needed > (free := find_free_memory()):
         raise SourceError(
-            f"not enough memory: the metrics of {dataset.rows:,} held-out rows need at least "
-            f"{format_size(needed)}, but only {format_size(free)} is free; reduce `split.holdout`, "
-            "or use a machine with more memory",
+            f"not enough memory: the metrics of {dataset.rows:,} held-out rows need at least"
+            f" {format_size(needed)}, but only {format_size(free)} is free",
+            hint="reduce `split.holdout`, or use a machine with more memory",
             code="InsufficientMemory",
         )
     return LabelledRows(

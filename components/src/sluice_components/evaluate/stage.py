@@ -343,20 +343,23 @@ def _predict(challenger: Challenger) -> AnyPredictions:
         return challenger.predict(classes)
     except ValueError as error:
         raise ModelError(
-            f"the model cannot predict the hold-out: {error}; if the hold-out has categories that "
-            "were not seen in training, set `features.unseen: ignore`, or change `split`",
+            f"the model cannot predict the hold-out: {error}",
+            hint="if the hold-out has categories that were not seen in training, set"
+            " `features.unseen: ignore`, or change `split`",
             code="PredictionFailed",
         ) from error
 
 
 def _require_columns(holdout: LabelledRows, config: EvaluationConfig) -> None:
     if holdout.frame.empty:
-        raise SourceError("the hold-out has no rows; change `split` or `window`", code="NoRows")
+        raise SourceError(
+            "the hold-out has no rows", hint="change `split` or `window`", code="NoRows"
+        )
     wanted = (*config.features, config.target, *config.slices, *config.protected)
     absent = [name for name in wanted if name not in holdout.columns]
     if absent:
         raise SourceError(
-            f"the hold-out has no column {absent[0]!r}; add it to `schema` and to the source, or "
-            "remove it from the project file",
+            f"the hold-out has no column {absent[0]!r}",
+            hint="add it to `schema` and to the source, or remove it from the project file",
             code="UnknownColumn",
         )

@@ -54,12 +54,14 @@ def export_edge(package: ModelPackage, to: Path) -> EdgeBundle:
         digest = _write_checked(files, to)
     except OSError as error:
         raise ExportError(
-            f"{to}: cannot be written: {error.strerror}; choose another folder", code="WriteFailed"
+            f"{to}: cannot be written: {error.strerror}",
+            hint="choose another folder",
+            code="WriteFailed",
         ) from error
     except SessionError as error:
         raise ExportError(
-            f"cannot export an edge bundle: {error}; train or import the model again on this "
-            "machine",
+            f"cannot export an edge bundle: {error}",
+            hint="train or import the model again on this machine",
             code="CompiledModelFailed",
         ) from error
     return EdgeBundle(
@@ -81,8 +83,9 @@ def _require_no_views(package: ModelPackage) -> None:
     if package.views is not None:
         names = ", ".join(view.name for view in package.views.views)
         raise ExportError(
-            f"cannot export an edge bundle: the model reads feature views ({names}), and a bundle "
-            "has no online store; use a model server or `sluice predict`, or train without views",
+            f"cannot export an edge bundle: the model reads feature views ({names}), and a bundle"
+            " has no online store",
+            hint="use a model server or `sluice predict`, or train without views",
             code="ViewsUnsupported",
         )
 
@@ -91,14 +94,15 @@ def _require_compiled(package: ModelPackage) -> Compilation:
     found = read_compilation(package)
     if found is None:
         raise ExportError(
-            "cannot export an edge bundle: the package was created by an older version of Sluice "
-            "that did not compile models; train or import the model again",
+            "cannot export an edge bundle: the package was created by an older version of Sluice"
+            " that did not compile models",
+            hint="train or import the model again",
             code="OutdatedPackage",
         )
     if not found.is_compiled:
         raise ExportError(
-            f"cannot export an edge bundle: the package has no compiled model: {found.reason}; "
-            "change that part of the model, or use a model server or `sluice predict`",
+            f"cannot export an edge bundle: the package has no compiled model: {found.reason}",
+            hint="change that part of the model, or use a model server or `sluice predict`",
             code="NoCompiledModel",
         )
     return found
@@ -107,12 +111,13 @@ def _require_compiled(package: ModelPackage) -> Compilation:
 def _require_free_folder(to: Path) -> None:
     if not to.name.isidentifier() or to.name in _TAKEN_NAMES:
         raise ExportError(
-            f"{to}: Python cannot import a bundle with this name; name it {name_bundle(to.name)}",
+            f"{to}: Python cannot import a bundle with this name",
+            hint=f"name it {name_bundle(to.name)}",
             code="InvalidBundleName",
         )
     if to.exists() and not (to.is_dir() and not any(to.iterdir())):
         raise ExportError(
-            f"{to}: already exists; remove it, or choose another folder", code="OutputExists"
+            f"{to}: already exists", hint="remove it, or choose another folder", code="OutputExists"
         )
 
 

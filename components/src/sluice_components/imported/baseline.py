@@ -68,7 +68,9 @@ def measure_quality(
     rows = rows.dropna(subset=target)
     if rows.empty:
         raise ModelImportError(
-            f"the target {target!r} has no values in the sample; omit --target", code="EmptyTarget"
+            f"the target {target!r} has no values in the sample",
+            hint="omit --target",
+            code="EmptyTarget",
         )
     if contract.classes:
         truth = class_texts(rows[target].to_numpy())
@@ -107,8 +109,8 @@ def build_objective(
     objective = apply_stated(infer_objective(contract, profile, {}, {}), stated, classes)
     if objective.goal is Goal.SCORE and not objective.has_probabilities:
         raise ModelImportError(
-            "the objective `score` requires probabilities, but the model has none; change "
-            "--objective",
+            "the objective `score` requires probabilities, but the model has none",
+            hint="change --objective",
             code="NoProbabilities",
         )
     if contract.classes:

@@ -62,9 +62,10 @@ def _read_lightgbm(booster: Any, names: Sequence[str], texts: Texts) -> Categori
         columns = [name for name in names if name in texts]
     if len(columns) != len(lists):
         raise ModelImportError(
-            f"the model has {format_count(len(lists), 'categorical column')}, but the sample does "
-            "not show which; check the column types in the sample, or save the model as an MLflow "
-            "pyfunc that creates its own categoricals",
+            f"the model has {format_count(len(lists), 'categorical column')}, but the sample does"
+            " not show which",
+            hint="check the column types in the sample, or save the model as an MLflow pyfunc that"
+            " creates its own categoricals",
             code="AmbiguousCategoricalColumns",
         )
     return {name: pd.Index(one) for name, one in zip(columns, lists, strict=True)}
@@ -75,9 +76,9 @@ def _read_xgboost(booster: Any, names: Sequence[str], texts: Texts) -> Categorie
         return {}
     if booster.get_categories().empty():
         raise ModelImportError(
-            "the model has categorical columns but does not store their category codes; train it "
-            "on a data frame with XGBoost 3.1 or later, or save it as an MLflow pyfunc that sets "
-            "the categories",
+            "the model has categorical columns but does not store their category codes",
+            hint="train it on a data frame with XGBoost 3.1 or later, or save it as an MLflow"
+            " pyfunc that sets the categories",
             code="MissingCategoryCodes",
         )
     pairs = zip(names, booster.get_categories(export_to_arrow=True).to_arrow(), strict=True)
@@ -102,9 +103,9 @@ def _decode(name: str, stored: pa.Array, texts: Texts) -> "pd.Index[Any]":
         found = sorted({*found, *texts.get(name, ())})
     if [*map(len, found)] != lengths or not "".join(found).encode().startswith(content):
         raise ModelImportError(
-            f"XGBoost truncated the saved categories of {name!r} because some are not ASCII; use "
-            f"a sample with exactly those {len(pieces)} categories, or save the model as an "
-            "MLflow pyfunc that sets them",
+            f"XGBoost truncated the saved categories of {name!r} because some are not ASCII",
+            hint=f"use a sample with exactly those {len(pieces)} categories, or save the model as"
+            " an MLflow pyfunc that sets them",
             code="IncompleteCategories",
         )
     return pd.Index(found)

@@ -67,9 +67,10 @@ def require_same_answers(package: ModelPackage, rows: pd.DataFrame, expected: Pr
     for predictor in predictors:
         if count := count_differences(expected, predictor.predict_columns(columns)):
             raise ModelImportError(
-                f"not imported: the package's predictions differ from the model's on {count:,} of "
-                f"{len(rows):,} rows; make sure that predictions do not depend on randomness, "
-                "time or earlier calls",
+                f"not imported: the package's predictions differ from the model's on {count:,} of"
+                f" {len(rows):,} rows",
+                hint="make sure that predictions do not depend on randomness, time or earlier"
+                " calls",
                 code="PredictionMismatch",
             )
         for places, problem in parts:

@@ -15,7 +15,9 @@ def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, 
     """Return the model's local path and its lineage name, without alias, login or directory."""
     if (path := find_local_path(uri)) is not None:
         if not path.exists():
-            raise ModelImportError("no such file or folder; check --from", code="FileNotFound")
+            raise ModelImportError(
+                "no such file or folder", hint="check --from", code="FileNotFound"
+            )
         return path, path.resolve().name
     client = _connect(tracking_uri) if uri.startswith(REFERENCES) else None
     try:
@@ -42,7 +44,8 @@ def _connect(tracking_uri: str) -> object:
     store = sqlite_file(tracking_uri)
     if store is not None and not store.exists():
         raise ModelImportError(
-            f"no model registry found at {store}; specify one with --registry or {TRACKING_URI}",
+            f"no model registry found at {store}",
+            hint=f"specify one with --registry or {TRACKING_URI}",
             code="RegistryNotFound",
         )
     return registry.connect(tracking_uri)

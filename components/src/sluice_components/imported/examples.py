@@ -60,14 +60,16 @@ def add_example(
             return model, extended
     if failing := [name for name in failing if name not in known]:
         raise ModelImportError(
-            f"not imported: the model fails on unknown values of {format_names(failing)}, and a "
-            "package cannot store personal data or free text for the example request that a server "
-            'tests at startup; make the model accept them, such as with handle_unknown="ignore"',
+            f"not imported: the model fails on unknown values of {format_names(failing)}, and a"
+            " package cannot store personal data or free text for the example request that a"
+            " server tests at startup",
+            hint='make the model accept them, such as with handle_unknown="ignore"',
             code="NoWorkingExample",
         )
     raise ModelImportError(
-        "not imported: the model fails on a row with the most frequent value of each column, which "
-        "a server tests at startup; make the model accept any combination of the sample's values",
+        "not imported: the model fails on a row with the most frequent value of each column, which"
+        " a server tests at startup",
+        hint="make the model accept any combination of the sample's values",
         code="NoWorkingExample",
     )
 

@@ -121,8 +121,8 @@ def _read_graph(tensors: Sequence[Any], stated: Features) -> Features:
         return Features(form="matrix", names=stated.names, count=counts[0], dtypes=dtypes)
     if not set(counts) <= {1, None}:
         raise ModelImportError(
-            "the model has several inputs, and one of them has several columns; export it with a "
-            "single matrix input, or with one input per column",
+            "the model has several inputs, and one of them has several columns",
+            hint="export it with a single matrix input, or with one input per column",
             code="UnsupportedInputs",
         )
     names = tuple(tensor.name for tensor in tensors)
@@ -133,8 +133,8 @@ def _count_columns(name: str, shape: Sequence[Any]) -> int | None:
     sizes = [size if isinstance(size, int) and size > 0 else None for size in shape]
     if sizes[2:] or any(sizes[:1]):
         raise ModelImportError(
-            f"the input {name} has the unsupported shape {list(shape)}; export the model with the "
-            "shape [rows, columns], for any number of rows",
+            f"the input {name} has the unsupported shape {list(shape)}",
+            hint="export the model with the shape [rows, columns], for any number of rows",
             code="UnsupportedInputShape",
         )
     return 1 if len(sizes) == 1 else next(iter(sizes[1:]), None)
@@ -143,8 +143,8 @@ def _count_columns(name: str, shape: Sequence[Any]) -> int | None:
 def _find_dtype(name: str) -> str:
     if name in {"array", "map", "binary", "sparkml_vector"}:
         raise ModelImportError(
-            f"an input has the unsupported type {name}; save the model with scalar inputs: "
-            "numbers, strings, booleans or timestamps",
+            f"an input has the unsupported type {name}",
+            hint="save the model with scalar inputs: numbers, strings, booleans or timestamps",
             code="UnsupportedInputType",
         )
     return name if _SAME_IN_PANDAS.fullmatch(name) else _DTYPES.get(name, "")

@@ -63,7 +63,8 @@ def _copy_onnx(path: Path, to: Path) -> None:
         content = onnx.load(path).SerializeToString(deterministic=True)
     except Exception as error:  # protobuf and ONNX have their own exception types
         raise ModelImportError(
-            f"cannot be loaded as ONNX: {format_exception(error)}; save the model again",
+            f"cannot be loaded as ONNX: {format_exception(error)}",
+            hint="save the model again",
             code="ModelLoadFailed",
         ) from error
     to.parent.mkdir(parents=True)
@@ -74,24 +75,27 @@ def _describe_file(path: Path) -> StoredModel:
     suffix = path.suffix.lower()
     if suffix not in _FORMATS:
         raise ModelImportError(
-            "unknown model format; pass the folder of an MLflow model, or a file that ends in "
-            f"{', '.join(_FORMATS)}",
+            "unknown model format",
+            hint="pass the folder of an MLflow model, or a file that ends in"
+            f" {', '.join(_FORMATS)}",
             code="UnknownModelFormat",
         )
     if not path.stat().st_size:
-        raise ModelImportError("the file is empty; save the model again", code="EmptyFile")
+        raise ModelImportError("the file is empty", hint="save the model again", code="EmptyFile")
     return StoredModel(storage=Storage(format=_FORMATS[suffix], path=f"model{suffix}"))
 
 
 def _describe_folder(folder: Path) -> StoredModel:
     if (folder / CONTRACT).is_file():
         raise ModelImportError(
-            "this is already a Sluice package; use it directly in a ModelDeployment",
+            "this is already a Sluice package",
+            hint="use it directly in a ModelDeployment",
             code="AlreadyPackaged",
         )
     if not (folder / MODEL).is_file():
         raise ModelImportError(
-            f"the folder has no {MODEL} file; pass the folder of an MLflow model, or a model file",
+            f"the folder has no {MODEL} file",
+            hint="pass the folder of an MLflow model, or a model file",
             code="MissingModelFile",
         )
     try:
@@ -107,14 +111,15 @@ def _describe_folder(folder: Path) -> StoredModel:
         RecursionError,
     ) as error:
         raise ModelImportError(
-            f"its {MODEL} file cannot be read: {format_exception(error)}; save the model again",
+            f"its {MODEL} file cannot be read: {format_exception(error)}",
+            hint="save the model again",
             code="InvalidModelMetadata",
         ) from error
     for named in map(Path, (storage.path, storage.code)):
         if named.is_absolute() or ".." in named.parts or not (folder / named).exists():
             raise ModelImportError(
-                f"its {MODEL} file refers to {named}, which is not in the folder; save the model "
-                "again",
+                f"its {MODEL} file refers to {named}, which is not in the folder",
+                hint="save the model again",
                 code="MissingModelFile",
             )
     return StoredModel(storage=storage, signature=signature)
@@ -126,8 +131,8 @@ def _choose_flavour(flavours: dict[str, Any]) -> Storage:
     name = next((name for name in known if name in flavours), None)
     if name is None:
         raise ModelImportError(
-            f"the model has no supported MLflow flavour (found {', '.join(flavours)}); save it "
-            f"with one of {', '.join(known)}",
+            f"the model has no supported MLflow flavour (found {', '.join(flavours)})",
+            hint=f"save it with one of {', '.join(known)}",
             code="UnsupportedFlavor",
         )
     flavour = flavours[name]

@@ -68,10 +68,11 @@ def check_fillers(
         fills = " ".join(f"--fill {shlex.quote(f'{name}={word}')}" for name, word in found.items())
         keeps = " ".join(f"--keep-missing {shlex.quote(name)}" for name in found)
         raise ModelImportError(
-            f"not imported: the sample has missing values in {format_names([*found])}, where the "
-            f"model learned {format_names([*dict.fromkeys(map(repr, found.values()))])}, and the "
-            "predictions depend on the difference; if you filled missing values before training, "
-            f"pass {fills}, and otherwise {keeps}",
+            f"not imported: the sample has missing values in {format_names([*found])}, where the"
+            f" model learned {format_names([*dict.fromkeys(map(repr, found.values()))])}, and the"
+            " predictions depend on the difference",
+            hint=f"if you filled missing values before training, pass {fills}, and otherwise"
+            f" {keeps}",
             code="AmbiguousMissingValues",
         )
 

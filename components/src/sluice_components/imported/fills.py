@@ -28,7 +28,8 @@ def add_fill(column: Column, taken: Input, text: str, allowed: tuple[Any, ...]) 
     """
     if column.type is ColumnType.TIMESTAMP:
         raise ModelImportError(
-            f"--fill does not support the timestamp column {column.name!r}; fill it in the model",
+            f"--fill does not support the timestamp column {column.name!r}",
+            hint="fill it in the model",
             code="InvalidFill",
         )
     stored = _TRUTHS.get(text.lower(), "") if column.type is ColumnType.BOOLEAN else text
@@ -41,7 +42,7 @@ def add_fill(column: Column, taken: Input, text: str, allowed: tuple[Any, ...]) 
             return filled
     wanted = "a category that the model learned" if allowed else f"a valid {column.type}"
     raise ModelImportError(
-        f"the --fill value of {column.name!r} is not {wanted}; specify the value that replaced "
-        "missing values in training",
+        f"the --fill value of {column.name!r} is not {wanted}",
+        hint="specify the value that replaced missing values in training",
         code="InvalidFill",
     )

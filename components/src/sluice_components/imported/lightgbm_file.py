@@ -44,8 +44,8 @@ def check_lightgbm_file(path: Path) -> None:
             _check_tree(_parse_fields(tree), int(header["max_feature_idx"]) + 1)
     except (ValueError, LookupError, OverflowError) as error:
         raise ModelImportError(
-            f"cannot be loaded as lightgbm: {format_exception(error)}; save the model again with "
-            "`save_model`, and do not edit the file",
+            f"cannot be loaded as lightgbm: {format_exception(error)}",
+            hint="save the model again with `save_model`, and do not edit the file",
             code="ModelLoadFailed",
         ) from error
 

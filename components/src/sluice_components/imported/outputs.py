@@ -45,9 +45,8 @@ def find_outputs(
     found = found or _guess_outputs(name, values, request, warnings)
     if found.prediction is not None and values.shape[1] > 1:
         raise ModelImportError(
-            f"the model returns {values.shape[1]} values per row that are not class "
-            "probabilities; save a model with a single target, and add a softmax if these are "
-            "logits",
+            f"the model returns {values.shape[1]} values per row that are not class probabilities",
+            hint="save a model with a single target, and add a softmax if these are logits",
             code="UnsupportedOutputShape",
         )
     return found.model_copy(update={"classes": _name_classes(found.labels, request.classes)})
@@ -63,7 +62,8 @@ def _choose_output(source: SourceModel, rows: Any, wanted: str) -> str:
         names = [name for name in result if isinstance(name, str)]
         if names[1:] and not wanted and not _are_probabilities(result.to_numpy()):
             raise ModelImportError(
-                f"the model has several outputs ({format_names(names)}); choose one with --answer",
+                f"the model has several outputs ({format_names(names)})",
+                hint="choose one with --answer",
                 code="AmbiguousOutput",
             )
     if wanted and wanted not in names:
@@ -135,7 +135,8 @@ def _guess_outputs(
     if are_floats and (values % 1).any():
         if values.min() < 0 or values.max() > 1:
             raise ModelImportError(
-                "the model returns numbers that are not probabilities; omit --classes",
+                "the model returns numbers that are not probabilities",
+                hint="omit --classes",
                 code="NotProbabilities",
             )
         return _from_probabilities(name, len(_BINARY))
@@ -154,14 +155,15 @@ def _complete_labels(
         if fitting := [labels for labels in lists if set(seen) <= set(labels)]:
             return fitting[0]
         raise ModelImportError(
-            f"the model predicts classes that --classes lacks; list all of {format_names(seen)}",
+            "the model predicts classes that --classes lacks",
+            hint=f"list all of {format_names(seen)}",
             code="UnlistedClasses",
         )
     if len(seen) == 1 or len(seen) > _MOST_GUESSED_CLASSES:
         raise ModelImportError(
-            "the model does not list its classes, and predicts "
-            f"{format_count(len(seen), 'distinct value')} on the sample; list all classes with "
-            "--classes, or pass --regression if it predicts quantities",
+            "the model does not list its classes, and predicts"
+            f" {format_count(len(seen), 'distinct value')} on the sample",
+            hint="list all classes with --classes, or pass --regression if it predicts quantities",
             code="UnknownClasses",
         )
     warnings.append(
@@ -178,8 +180,9 @@ def _name_classes(labels: tuple[Any, ...], names: Sequence[str]) -> tuple[Any, .
         return labels
     if len(names) != len(labels):
         raise ModelImportError(
-            f"the model has {len(labels)} classes ({format_names(texts)}), but --classes lists "
-            f"{len(names)}; pass one name per class, in this order",
+            f"the model has {len(labels)} classes ({format_names(texts)}), but --classes lists"
+            f" {len(names)}",
+            hint="pass one name per class, in this order",
             code="ClassCountMismatch",
         )
     return _parse_names(names)

@@ -152,8 +152,8 @@ class SampleTable:
         stated, kept = self._request.fills, self._request.keep_missing
         if unknown := [name for name in (*stated, *kept) if name not in names]:
             raise ModelImportError(
-                f"{unknown[0]!r} is not one of the model's inputs ({format_names(names)}); correct "
-                f"{'--fill' if unknown[0] in stated else '--keep-missing'}",
+                f"{unknown[0]!r} is not one of the model's inputs ({format_names(names)})",
+                hint=f"correct {'--fill' if unknown[0] in stated else '--keep-missing'}",
                 code="UnknownColumn",
             )
         # An encoder that learned only the empty string received it for each empty cell.
@@ -270,9 +270,9 @@ class SampleTable:
         if refusals.by_row:
             first = min(refusals.by_row)
             raise SourceError(
-                f"{self._request.data.title}: {len(refusals.by_row):,} of {len(self._table):,} "
-                f"rows are invalid for the model; row {first + 1}: {refusals.by_row[first][0]}; "
-                "correct or remove them",
+                f"{self._request.data.title}: {len(refusals.by_row):,} of {len(self._table):,}"
+                f" rows are invalid for the model; row {first + 1}: {refusals.by_row[first][0]}",
+                hint="correct or remove them",
                 code="InvalidSampleRows",
             )
         return rows.reset_index(drop=True)
@@ -307,21 +307,24 @@ class SampleTable:
         may_rename = (known.is_positional or known.form != "frame") and set(given) != set(own)
         if given and own and given != own and not may_rename:
             raise ModelImportError(
-                f"the model already names its inputs ({format_names(own)}); omit --features",
+                f"the model already names its inputs ({format_names(own)})",
+                hint="omit --features",
                 code="FeaturesAlreadyNamed",
             )
         names = given or own or others
         if target in names:
             raise ModelImportError(
-                f"the target {target!r} is one of the model's inputs; correct --target",
+                f"the target {target!r} is one of the model's inputs",
+                hint="correct --target",
                 code="TargetIsFeature",
             )
         if not names or known.count not in {None, len(names)}:
             noun = "column" if known.count == 1 else "columns"
             raise ModelImportError(
-                f"the model takes {known.count or 'one or more'} input {noun}, but would get "
-                f"{len(names)} ({format_names(names)}); list the inputs in training order with "
-                "--features, or name the target column with --target",
+                f"the model takes {known.count or 'one or more'} input {noun}, but would get"
+                f" {len(names)} ({format_names(names)})",
+                hint="list the inputs in training order with --features, or name the target column"
+                " with --target",
                 code="FeatureCountMismatch",
             )
         if not given and not own:

@@ -116,9 +116,7 @@ def import_model(
     except BaseException as error:
         shutil.rmtree(to, ignore_errors=True)
         if isinstance(error, ModelImportError):
-            raise ModelImportError(
-                f"{strip_login(request.model)}: {error}", code=error.code
-            ) from error
+            raise ModelImportError.wrap(error, f"{strip_login(request.model)}: ") from error
         raise
 
 
@@ -219,9 +217,9 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
         ) as caught:
             source = SourceModel(folder, stored.storage)
         if not hasattr(source.native, "predict") and stored.storage.format is not Format.ONNX:
-            raise ModelImportError(  # noqa: TRY301 - re-raised below
-                f"the file contains a {type(source.native).__name__}, which cannot predict; save "
-                "only the fitted estimator or pipeline",
+            raise ModelImportError(
+                f"the file contains a {type(source.native).__name__}, which cannot predict",
+                hint="save only the fitted estimator or pipeline",
                 code="NotAnEstimator",
             )
         known = read_features(source, stored.signature)
@@ -229,15 +227,15 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
         raise
     except ModuleNotFoundError as error:
         raise ModelImportError(
-            f"the model needs the module {error.name}, which is not installed; install it, or log "
-            "your own modules with the model using MLflow's `code_paths`",
+            f"the model needs the module {error.name}, which is not installed",
+            hint="install it, or log your own modules with the model using MLflow's `code_paths`",
             code="MissingModule",
         ) from error
     except (Exception, SystemExit) as error:
         raise ModelImportError(
-            f"cannot be loaded as {stored.storage.format}: {_format_cause(error)}; save it again "
-            "with the library versions installed here, and with cloudpickle if it has your own "
-            "code",
+            f"cannot be loaded as {stored.storage.format}: {_format_cause(error)}",
+            hint="save it again with the library versions installed here, and with cloudpickle if"
+            " it has your own code",
             code="ModelLoadFailed",
         ) from error
     for one in caught:
@@ -303,8 +301,9 @@ def _explain_failure(sample: SampleTable) -> Iterator[None]:
                 "pass --fill COLUMN=VALUE"
             )
         raise ModelImportError(
-            f"the model fails on the sample: {cause}; use rows in the same form as in training, "
-            f"preferably as Parquet, which preserves types{hint}",
+            f"the model fails on the sample: {cause}",
+            hint="use rows in the same form as in training, preferably as Parquet, which preserves"
+            f" types{hint}",
             code="PredictionFailed",
         ) from error
 

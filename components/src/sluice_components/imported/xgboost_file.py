@@ -44,14 +44,14 @@ def check_xgboost_file(path: Path) -> None:
             _BinaryJson(content).read_value()
     except RecursionError:
         raise ModelImportError(
-            "the file is nested too deeply to be an XGBoost model; save the model with "
-            "`save_model`",
+            "the file is nested too deeply to be an XGBoost model",
+            hint="save the model with `save_model`",
             code="NestingTooDeep",
         ) from None
     except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
         raise ModelImportError(
-            f"cannot be loaded as xgboost: {format_exception(error)}; save the model again with "
-            "`save_model`",
+            f"cannot be loaded as xgboost: {format_exception(error)}",
+            hint="save the model again with `save_model`",
             code="ModelLoadFailed",
         ) from error
 

@@ -69,8 +69,9 @@ def _find_sqlite_file(address: str, to: Path) -> str:
     with file.open() as content:
         if not bytes(content.read(len(_SQLITE))) == _SQLITE:
             raise SourceError(
-                f"{address}: the file is not an SQLite database, and `query` applies only to "
-                "databases; remove `query`",
+                f"{address}: the file is not an SQLite database, and `query` applies only to"
+                " databases",
+                hint="remove `query`",
                 code="NotADatabase",
             )
         if "://" not in address:
@@ -124,8 +125,8 @@ def create_engine(address: str, name: str) -> sa.Engine:
         parsed = sa.make_url(url)
         if parsed.get_dialect().is_async:
             raise SourceError(
-                f"{name}: the driver {parsed.get_driver_name()} is asynchronous; remove it from "
-                "the URL, or name another driver, as in postgresql+psycopg://",
+                f"{name}: the driver {parsed.get_driver_name()} is asynchronous",
+                hint="remove it from the URL, or name another driver, as in postgresql+psycopg://",
                 code="UnsupportedDatabaseDriver",
             )
         if parsed.get_driver_name() == "pg8000":
@@ -136,14 +137,14 @@ def create_engine(address: str, name: str) -> sa.Engine:
         return sa.create_engine(parsed, connect_args=patience)
     except ModuleNotFoundError as error:
         raise SourceError(
-            f"{name}: this database needs the Python package {error.name}; install it in Sluice's "
-            "environment",
+            f"{name}: this database needs the Python package {error.name}",
+            hint="install it in Sluice's environment",
             code="MissingDatabaseDriver",
         ) from None
     except (ArgumentError, NoSuchModuleError, ValueError):
         raise SourceError(
-            f"{name}: invalid database URL; use a URL such as "
-            "postgresql://reader:$SHOP_PASSWORD@db.example/shop",
+            f"{name}: invalid database URL",
+            hint="use a URL such as postgresql://reader:$SHOP_PASSWORD@db.example/shop",
             code="InvalidAddress",
         ) from None
 
@@ -171,21 +172,21 @@ def connect(engine: sa.Engine, name: str) -> sa.Connection:
         return engine.connect()
     except TypeError as error:  # SQLAlchemy passes the URL's options as keyword arguments
         raise SourceError(
-            f"{name}: the driver {engine.driver} does not accept this URL: {error}; correct its "
-            "user and options",
+            f"{name}: the driver {engine.driver} does not accept this URL: {error}",
+            hint="correct its user and options",
             code="InvalidAddress",
         ) from None
     except (DBAPIError, OSError) as error:
         said = _format_cause(error)
         if _REFUSED.search(said):
             raise SourceError(
-                f"{name}: the database rejected the login: {said}; check the URL and the "
-                "environment variable with the password",
+                f"{name}: the database rejected the login: {said}",
+                hint="check the URL and the environment variable with the password",
                 code="AuthenticationFailed",
             ) from None
         raise StoreUnavailableError(
-            f"{name}: the database is unavailable: {said}; check the host and port, and that it "
-            "is running",
+            f"{name}: the database is unavailable: {said}",
+            hint="check the host and port, and that it is running",
             code="DatabaseUnavailable",
         ) from None
 
@@ -202,7 +203,8 @@ def _iter_rows(connection: sa.Connection, query: str, name: str) -> Iterator[pa.
     ).exec_driver_sql(text)
     if not found.returns_rows:
         raise SourceError(
-            f"{name}: the query does not return a table; use a SELECT statement in `query`",
+            f"{name}: the query does not return a table",
+            hint="use a SELECT statement in `query`",
             code="QueryReturnsNoTable",
         )
     names = list(found.keys())

@@ -81,8 +81,8 @@ def require_unchanged(base: Path | str, sources: Sequence[Source], content: str)
                 continue
             if digest_files(watched.enter_context(watch_files(base, source))) != expected:
                 raise SourceError(
-                    f"{source.title}: the data changed after this run started; wait until it is "
-                    "completely written, and train again",
+                    f"{source.title}: the data changed after this run started",
+                    hint="wait until it is completely written, and train again",
                     code="SourceChanged",
                 )
         yield

@@ -112,8 +112,9 @@ class FolderTree:
                 require_utf8_path(str(path))
             if path.is_symlink() and not path.exists():
                 raise SourceError(
-                    f"{path}: this symbolic link leads to {path.readlink()}, which does not exist, "
-                    "so its rows would be missing; restore that, or remove the link",
+                    f"{path}: this symbolic link leads to {path.readlink()}, which does not exist,"
+                    " so its rows would be missing",
+                    hint="restore that, or remove the link",
                     code="FileNotFound",
                 )
 
@@ -121,8 +122,8 @@ class FolderTree:
         real = os.path.realpath(folder) if self.is_local else folder
         if (other := self._real_paths.setdefault(real, folder)) != folder:
             raise SourceError(
-                f"{folder}: this is the same folder as {other}, so its rows would be read twice; "
-                "remove the symbolic link, or select the files with a pattern such as *.csv",
+                f"{folder}: this is the same folder as {other}, so its rows would be read twice",
+                hint="remove the symbolic link, or select the files with a pattern such as *.csv",
                 code="DuplicateFolder",
             )
 
@@ -136,7 +137,8 @@ def require_utf8_path(path: str) -> None:
     shown = os.fsencode(path).decode(errors="backslashreplace")
     if shown != path:
         raise SourceError(
-            f"{shown}: a name in this path is not valid UTF-8; rename that file or folder",
+            f"{shown}: a name in this path is not valid UTF-8",
+            hint="rename that file or folder",
             code="InvalidFileName",
         )
 
@@ -154,8 +156,9 @@ def _require_distinct_files(paths: Collection[str]) -> None:
     for link in sorted(links):
         if other := files.get(os.path.realpath(link)):
             raise SourceError(
-                f"{link}: this is the same file as {other}, so its rows would be read twice; "
-                "remove the symbolic link, or select the files with a pattern that excludes it",
+                f"{link}: this is the same file as {other}, so its rows would be read twice",
+                hint="remove the symbolic link, or select the files with a pattern that excludes"
+                " it",
                 code="DuplicateFile",
             )
 
@@ -164,8 +167,9 @@ def _require_no_unpacked_copies(paths: Collection[str]) -> None:
     for path in sorted(paths):
         if (unpacked := _PACKED.sub("", path)) != path and unpacked in paths:
             raise SourceError(
-                f"{path}: {posixpath.basename(unpacked)} appears to be its unpacked copy, so its "
-                "rows would be read twice; remove one, or select the files with a pattern",
+                f"{path}: {posixpath.basename(unpacked)} appears to be its unpacked copy, so its"
+                " rows would be read twice",
+                hint="remove one, or select the files with a pattern",
                 code="DuplicateFile",
             )
 

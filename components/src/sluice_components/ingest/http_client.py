@@ -99,14 +99,16 @@ class HttpClient:
                     break  # fail fast, because the URL may be wrong
             if wait > LONGEST_PAUSE:
                 raise SourceError(
-                    f"{self.name}: the server is busy: {problem} with a retry delay of "
-                    f"{wait / 60:,.0f} minutes; try again later",
+                    f"{self.name}: the server is busy: {problem} with a retry delay of"
+                    f" {wait / 60:,.0f} minutes",
+                    hint="try again later",
                     code="RetryAfterTooLong",
                 )
             if pause is not None:
                 self._sleep(max(pause, wait))
         raise StoreUnavailableError(
-            f"{self.name}: the server is unavailable: {problem}; check the URL, or try again later",
+            f"{self.name}: the server is unavailable: {problem}",
+            hint="check the URL, or try again later",
             code="ServerUnavailable",
         )
 
@@ -136,7 +138,8 @@ class HttpClient:
             raise
         except (HTTPError, ValueError) as error:
             raise SourceError(
-                f"{self.name}: cannot send the request ({type(error).__name__}); check the URL",
+                f"{self.name}: cannot send the request ({type(error).__name__})",
+                hint="check the URL",
                 code="InvalidAddress",
             ) from None
 
@@ -159,17 +162,21 @@ class HttpClient:
         said = _name_status(answer)
         if answer.status in _ABSENT:
             raise AbsentPageError(
-                f"{self.name}: the server returned {said}; check the URL", code="PageNotFound"
+                f"{self.name}: the server returned {said}",
+                hint="check the URL",
+                code="PageNotFound",
             )
         if answer.status in _NO_LOGIN:
             raise SourceError(
-                f"{self.name}: the server returned {said}; add credentials to the source with "
-                "`http_headers: {Authorization: Bearer $SHOP_TOKEN}`, or check the token in the "
-                "environment variable",
+                f"{self.name}: the server returned {said}",
+                hint="add credentials to the source with `http_headers: {Authorization: Bearer"
+                " $SHOP_TOKEN}`, or check the token in the environment variable",
                 code="AuthenticationFailed",
             )
         raise SourceError(
-            f"{self.name}: the server returned {said}; check the URL", code="UnexpectedStatus"
+            f"{self.name}: the server returned {said}",
+            hint="check the URL",
+            code="UnexpectedStatus",
         )
 
     def _find_server(self, address: str) -> tuple[Any, ...]:
@@ -177,7 +184,9 @@ class HttpClient:
             url = parse_url(address)
         except HTTPError:
             raise SourceError(
-                f"{self.name}: invalid URL; check `path` of the source", code="InvalidAddress"
+                f"{self.name}: invalid URL",
+                hint="check `path` of the source",
+                code="InvalidAddress",
             ) from None
         return url.scheme, url.host, url.port or {"http": 80, "https": 443}.get(url.scheme or "")
 

@@ -83,8 +83,8 @@ class LakeTable:
         ]
         if not files:
             raise SourceError(
-                f"{self._title}: version {self._version} has no rows; check the program that "
-                "writes the table, or read another `version`",
+                f"{self._title}: version {self._version} has no rows",
+                hint="check the program that writes the table, or read another `version`",
                 code="NoRows",
             )
         return Listing(files=files, version=self._version)
@@ -116,7 +116,8 @@ def _open_logged(store: Store, address: str, gone: str) -> Any:
             return store.open(store.to_path(address))
         except FileNotFoundError:
             raise SourceError(
-                f"{gone}, because its file {address} has been removed, usually by VACUUM or by "
-                "expiring snapshots; read a later `version`, or restore the file",
+                f"{gone}, because its file {address} has been removed, usually by VACUUM or by"
+                " expiring snapshots",
+                hint="read a later `version`, or restore the file",
                 code="TableVersionRemoved",
             ) from None

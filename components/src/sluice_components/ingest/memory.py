@@ -65,10 +65,11 @@ def require_memory(files: Sequence[TableFile], columns: int) -> None:
     needed = rows * columns * _LEAST_CELL_BYTES
     if needed > free:
         raise SourceError(
-            f"{files[0].name}: not enough memory: about {rows:,} rows of "
-            f"{format_count(columns, 'column')} need at least {format_size(needed)}, but only "
-            f"{format_size(free)} is free; remove unneeded columns from `schema`, read fewer "
-            "rows, or use a machine with more memory",
+            f"{files[0].name}: not enough memory: about {rows:,} rows of"
+            f" {format_count(columns, 'column')} need at least {format_size(needed)}, but only"
+            f" {format_size(free)} is free",
+            hint="remove unneeded columns from `schema`, read fewer rows, or use a machine with"
+            " more memory",
             code="InsufficientMemory",
         )
 

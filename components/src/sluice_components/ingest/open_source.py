@@ -120,7 +120,7 @@ def _require_same_files(*listings: list[TableFile]) -> None:
     before, after = ({(one.name, one.size, one.modified) for one in files} for files in listings)
     if changed := [name for name, _, _ in before ^ after]:
         raise SourceError(
-            f"{min(changed)}: the file changed while it was being read; wait until it is "
-            "completely written",
+            f"{min(changed)}: the file changed while it was being read",
+            hint="wait until it is completely written",
             code="SourceChanged",
         )

@@ -215,8 +215,8 @@ class PageHints:
         for field in self._fields:
             if (field.parent, field.name) == ("shards", "failed") and field.number:
                 raise SourceError(
-                    f"{name}: the response is incomplete (`{field.place}` is {field.number}); try "
-                    "again later",
+                    f"{name}: the response is incomplete (`{field.place}` is {field.number})",
+                    hint="try again later",
                     code="RequestFailed",
                 )
 
@@ -241,9 +241,9 @@ class PageHints:
             else:
                 continue
             raise SourceError(
-                f"{name}: received exactly {count:,} rows, which is the default limit of this kind "
-                f"of server; {remedy}; if no rows are missing, set "
-                f"`pages: {{ignore: [{field.place}]}}`",
+                f"{name}: received exactly {count:,} rows, which is the default limit of this kind"
+                f" of server; {remedy}",
+                hint=f"if no rows are missing, set `pages: {{ignore: [{field.place}]}}`",
                 code="MissingPagination",
             )
 

@@ -58,10 +58,10 @@ def require_step(name: str, pages: Pages, previous: Records, records: Records) -
         is_offset and surplus and records[: len(surplus)] == surplus
     ):
         raise SourceError(
-            f"{name}: the previous page has {format_count(len(previous), 'row')}, but `pages.step` "
-            f"is {pages.step:,}, so rows would be skipped or repeated; set "
-            f"`step: {len(previous)}`; if the API filters rows out of its pages, add "
-            f"`ignore: [{pages.parameter}]` to `pages`",
+            f"{name}: the previous page has {format_count(len(previous), 'row')}, but `pages.step`"
+            f" is {pages.step:,}, so rows would be skipped or repeated",
+            hint=f"set `step: {len(previous)}`; if the API filters rows out of its pages, add"
+            f" `ignore: [{pages.parameter}]` to `pages`",
             code="WrongPageStep",
         )
 

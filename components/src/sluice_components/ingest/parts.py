@@ -66,8 +66,8 @@ def write_parts(
     """
     if ROW_ID in contract:
         raise ContractError(
-            f"the column name {ROW_ID!r} is reserved for row ids; rename the column, or remove it "
-            "from the schema",
+            f"the column name {ROW_ID!r} is reserved for row ids",
+            hint="rename the column, or remove it from the schema",
             code="ReservedColumnName",
         )
     settings = _locate_spill(settings, base)
@@ -220,8 +220,9 @@ def _attach_part(columns: Sequence[Column], folder: Path, item: tuple[str, RowRa
     frame, (ids, *cells) = read_part(item[0]), item[1].read().columns
     if not np.array_equal(ids.to_numpy(), frame.index):
         raise DataError(
-            f"the engine returned {len(ids):,} rows for a part of {len(frame):,}, or changed their "
-            "order; check that all of its workers read the same files, and train again",
+            f"the engine returned {len(ids):,} rows for a part of {len(frame):,}, or changed their"
+            " order",
+            hint="check that all of its workers read the same files, and train again",
             code="EngineResultMismatch",
         )
     added = {}

@@ -43,9 +43,10 @@ def write_pieces(
         size += piece.nbytes
         if size > largest:
             raise SourceError(
-                f"{name}: the result is at least {format_size(size)}, above the limit of "
-                f"{format_size(largest)}; select fewer rows or columns, or set `max_unpacked: "
-                f"{format_size(2 * size, space='')}` for this source",
+                f"{name}: the result is at least {format_size(size)}, above the limit of"
+                f" {format_size(largest)}",
+                hint="select fewer rows or columns, or set `max_unpacked:"
+                f" {format_size(2 * size, space='')}` for this source",
                 code="SizeLimitExceeded",
             )
         for field, column in zip(piece.schema, piece.columns, strict=True):
@@ -59,7 +60,7 @@ def write_pieces(
         pq.write_table(piece, parts[-1])
     if not parts:
         raise SourceError(
-            f"{name}: the source returned no rows; check the query or the URL", code="NoRows"
+            f"{name}: the source returned no rows", hint="check the query or the URL", code="NoRows"
         )
     if mixes_numbers:
         mixed = (key for key, found in types.items() if found == {pa.int64(), pa.float64()})

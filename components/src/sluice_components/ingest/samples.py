@@ -51,7 +51,7 @@ def open_sample(address: str) -> TableFile:
 
     if address not in SAMPLES:
         raise SourceError(
-            f"{address}: no such sample; use {' or '.join(SAMPLES)}", code="FileNotFound"
+            f"{address}: no such sample", hint=f"use {' or '.join(SAMPLES)}", code="FileNotFound"
         )
     sample = SAMPLES[address]
     options = {"scaled": False} if sample.loader == "load_diabetes" else {}

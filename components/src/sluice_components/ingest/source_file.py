@@ -88,8 +88,9 @@ def upload_file(file: TableFile, to: str) -> None:
             boto3.client("s3").upload_fileobj(content, bucket, key)
     except (BotoCoreError, ClientError, Boto3Error, OSError) as error:
         raise SourceError(
-            f"{to}: cannot be written: {hide_passwords(str(error))}; check that the bucket "
-            "exists, and check AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            f"{to}: cannot be written: {hide_passwords(str(error))}",
+            hint="check that the bucket exists, and check AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and"
+            " AWS_SECRET_ACCESS_KEY",
             code="WriteFailed",
         ) from error
 
@@ -137,23 +138,25 @@ def _require_finished(tree: FolderTree, store: Store, root: str, files: Collecti
     for file in sorted(files):
         if file.endswith(_UNFINISHED):
             raise SourceError(
-                f"{store.to_address(posixpath.join(root, file))}: the file name indicates an "
-                "incomplete file; wait until it is written, remove it, or end `path` with a "
-                "pattern such as *.csv",
+                f"{store.to_address(posixpath.join(root, file))}: the file name indicates an"
+                " incomplete file",
+                hint="wait until it is written, remove it, or end `path` with a pattern such as"
+                " *.csv",
                 code="IncompleteFile",
             )
     if stale := find_uncommitted_file(tree, root, files):
         raise SourceError(
-            f"{store.to_address(stale)}: according to the `_started_` and `_committed_` files of "
-            "Databricks, this file was replaced or never committed; wait until the job ends, run "
-            "VACUUM, or write the table to a new folder",
+            f"{store.to_address(stale)}: according to the `_started_` and `_committed_` files of"
+            " Databricks, this file was replaced or never committed",
+            hint="wait until the job ends, run VACUUM, or write the table to a new folder",
             code="IncompleteFile",
         )
     for folder in list_folders(root, files):
         names, staging = tree.list_folder(folder), posixpath.join(folder, "_temporary")
         if "_SUCCESS" not in names and tree.is_folder(staging) and tree.select(staging, ["**"]):
             raise SourceError(
-                f"{store.to_address(staging)}: a Spark or Hadoop job has not committed all of its "
-                "files; wait until it ends, or remove this folder if the table is complete",
+                f"{store.to_address(staging)}: a Spark or Hadoop job has not committed all of its"
+                " files",
+                hint="wait until it ends, or remove this folder if the table is complete",
                 code="IncompleteFile",
             )

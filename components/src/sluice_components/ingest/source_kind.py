@@ -63,8 +63,9 @@ def list_source(base: Path | str, source: Source, version: str = "") -> Listing:
     if kind is SourceKind.FILES:
         _list_files(kind, address, source)  # reports a missing file
     raise SourceError(
-        f"{source.title}: version {version or source.version} cannot be read, because this is not "
-        "a Delta or Iceberg table; correct `path`, remove `version`, or set `kind: dvc`",
+        f"{source.title}: version {version or source.version} cannot be read, because this is not"
+        " a Delta or Iceberg table",
+        hint="correct `path`, remove `version`, or set `kind: dvc`",
         code="UnknownTableVersion",
     )
 
@@ -109,7 +110,8 @@ def _list_files(kind: SourceKind, address: str, source: Source) -> Listing:
     for file in listing.files:
         if file.size == 0:
             raise SourceError(
-                f"{file.name}: the file is empty; export it again, or set `path` to another file",
+                f"{file.name}: the file is empty",
+                hint="export it again, or set `path` to another file",
                 code="EmptyFile",
             )
     return listing

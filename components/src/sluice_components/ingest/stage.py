@@ -199,15 +199,15 @@ def _require_free_names(
         for old, new in zip(join.columns, join.names, strict=True):
             if new in taken:
                 raise JoinError(
-                    f"{join.source.title}: the column {new!r} already exists in {source.title}; "
-                    f"rename it with `rename: {{{old}: …}}`",
+                    f"{join.source.title}: the column {new!r} already exists in {source.title}",
+                    hint=f"rename it with `rename: {{{old}: …}}`",
                     code="JoinColumnConflict",
                 )
     for view in views:
         if clash := next((name for name in view.names if name in taken), None):
             raise JoinError(
-                f"view {view.name!r}: the column {clash!r} already exists in {source.title}; give "
-                "the feature another name (with `rename` for a `latest` value)",
+                f"view {view.name!r}: the column {clash!r} already exists in {source.title}",
+                hint="give the feature another name (with `rename` for a `latest` value)",
                 code="JoinColumnConflict",
             )
 

@@ -77,7 +77,8 @@ class Store:
                 ) from error
             what = hide_passwords(str(error).strip().partition("\n")[0])
             raise StoreUnavailableError(
-                f"{address}: the object store is unavailable: {what}; check {self.settings}",
+                f"{address}: the object store is unavailable: {what}",
+                hint=f"check {self.settings}",
                 code="ObjectStoreUnavailable",
             ) from error
 
@@ -162,8 +163,9 @@ class _AzureStore(Store):
         account, _, domain = urlsplit(self.root).netloc.partition("@")[2].partition(".")
         if not (account := account or os.environ.get("AZURE_STORAGE_ACCOUNT_NAME", "")):
             raise SourceError(
-                f"{self.root}: the storage account is unknown; set AZURE_STORAGE_ACCOUNT_NAME, or "
-                f"use {self.root}@ACCOUNT.dfs.core.windows.net/…",
+                f"{self.root}: the storage account is unknown",
+                hint="set AZURE_STORAGE_ACCOUNT_NAME, or use"
+                f" {self.root}@ACCOUNT.dfs.core.windows.net/…",
                 code="MissingVariable",
             )
         options = dict[str, str]()
@@ -224,8 +226,8 @@ def find_store(address: str) -> Store:
         return Store()
     if (kind := _STORES.get(scheme)) is None:
         raise SourceError(
-            f"{hide_passwords(address)}: unsupported URL scheme; use a local file, s3://, gs://, "
-            "abfs://, hdfs://, https:// or a database",
+            f"{hide_passwords(address)}: unsupported URL scheme",
+            hint="use a local file, s3://, gs://, abfs://, hdfs://, https:// or a database",
             code="UnsupportedScheme",
         )
     return kind(f"{scheme}://{rest.partition('/')[0] if kind in _WITH_SERVER else ''}")
@@ -234,8 +236,9 @@ def find_store(address: str) -> Store:
 def refuse_missing_extra(title: str, extra: str, error: ImportError) -> SourceError:
     """Return the error for a source whose library is not installed."""
     return SourceError(
-        f"{title}: this source requires the package {error.name}; install Sluice with the extra "
-        f"`{extra}`, as in `pip install 'sluice[{extra}] @ git+URL'`",
+        f"{title}: this source requires the package {error.name}",
+        hint=f"install Sluice with the extra `{extra}`, as in `pip install 'sluice[{extra}] @"
+        " git+URL'`",
         code="MissingExtra",
     )
 

@@ -79,8 +79,8 @@ def save_answer(source: Source, client: HttpClient, to: Path) -> None:
         write_pieces(_build_pieces(records, client.name), to, client.name, source.max_unpacked)
     elif source.rows is not None or _is_configured(source.pages):
         raise SourceError(
-            f"{client.name}: the response is not JSON, so `rows` and `pages` do not apply; remove "
-            "them, or check the URL",
+            f"{client.name}: the response is not JSON, so `rows` and `pages` do not apply",
+            hint="remove them, or check the URL",
             code="ResponseNotJson",
         )
     elif not _is_unchecked(source.pages):
@@ -92,8 +92,9 @@ def _require_whole_file(source: Source, name: str, answer: Answer, path: Path) -
     hints = PageHints(None, answer.headers, ignored=_list_ignored(source.pages))
     if hints.address is not None:
         raise SourceError(
-            f"{name}: the response links to more pages, but only the pages of a JSON document can "
-            "be followed; request JSON, or all rows in one file",
+            f"{name}: the response links to more pages, but only the pages of a JSON document can"
+            " be followed",
+            hint="request JSON, or all rows in one file",
             code="MissingPagination",
         )
     hints.require_no_flag(name)
@@ -149,13 +150,14 @@ def _follow(source: Source, client: HttpClient, first: _Page, file: Path) -> Ite
             return
         if following in asked and not _keeps_cursor(pages, page, following):
             raise SourceError(
-                f"{page.name} links back to an earlier page; check `pages`",
+                f"{page.name} links back to an earlier page",
+                hint="check `pages`",
                 code="PaginationLoop",
             )
         if number == MOST_PAGES:
             raise SourceError(
-                f"{page.name} is not the last page, and the limit is {MOST_PAGES:,} pages; "
-                "request larger pages, or check `pages`",
+                f"{page.name} is not the last page, and the limit is {MOST_PAGES:,} pages",
+                hint="request larger pages, or check `pages`",
                 code="TooManyPages",
             )
         asked.add(following)
@@ -175,7 +177,8 @@ def _follow(source: Source, client: HttpClient, first: _Page, file: Path) -> Ite
         document = _read_document(name, file)
         if document is None:
             raise SourceError(
-                f"{name} is not JSON, although the first page was; try again later",
+                f"{name} is not JSON, although the first page was",
+                hint="try again later",
                 code="ResponseNotJson",
             )
         source = source.model_copy(update={"rows": page.place})
@@ -252,7 +255,8 @@ def _find_new_rows(
         ):
             return None
         raise SourceError(
-            f"{page.name} has the same rows as the previous page; check `pages.parameter`",
+            f"{page.name} has the same rows as the previous page",
+            hint="check `pages.parameter`",
             code="RepeatedPage",
         )
     if numbered is not None:
@@ -285,8 +289,9 @@ def _require_no_error(settings: Pages | None, page: _Page) -> None:
             value = not has_list and re.fullmatch(_FAILURES[name], str(value)[:300].lower())
         if value and name not in {page.place, *_list_ignored(settings)}:
             raise SourceError(
-                f"{page.name}: the response has `{name}` instead of rows; check the URL and the "
-                f"API's rate limit; if this marks the end, add `ignore: [{name}]` to `pages`",
+                f"{page.name}: the response has `{name}` instead of rows",
+                hint="check the URL and the API's rate limit; if this marks the end, add `ignore:"
+                f" [{name}]` to `pages`",
                 code="RequestFailed",
             )
 
@@ -308,7 +313,8 @@ def _find_rows(name: str, document: Any) -> str | None:
         if len(places) > 1:
             choices = " or ".join(f"`rows: {place}`" for place in places)
             raise SourceError(
-                f"{name}: the response has several lists; select the one with the rows: {choices}",
+                f"{name}: the response has several lists",
+                hint=f"select the one with the rows: {choices}",
                 code="AmbiguousRows",
             )
         if places:
@@ -321,7 +327,8 @@ def _pick_rows(name: str, document: Any, place: str) -> Records:
     if isinstance(found, list) and all(isinstance(item, dict) for item in found):
         return found
     raise SourceError(
-        f"{name}: `{place}` in the response is not a list of objects; check `rows` of the source",
+        f"{name}: `{place}` in the response is not a list of objects",
+        hint="check `rows` of the source",
         code="InvalidRowsPath",
     )
 
@@ -339,8 +346,8 @@ def _find_next(pages: Pages | None, page: _Page) -> str | None:
     number = dict(parse_qsl(urlsplit(page.answer.address).query)).get(pages.parameter, "")
     if not number.isdecimal():
         raise SourceError(
-            f"{page.name}: the URL has no `{pages.parameter}` parameter; add the first page "
-            f"number to `path`: `?{pages.parameter}=1`, or 0",
+            f"{page.name}: the URL has no `{pages.parameter}` parameter",
+            hint=f"add the first page number to `path`: `?{pages.parameter}=1`, or 0",
             code="MissingPageParameter",
         )
     # After a short page, the next offset shows whether the rows ended or the server cut the page.

@@ -291,8 +291,8 @@ def _count_rows(table: str, train: pd.DataFrame, found: Evaluation) -> Plain:
         rows += sample.available - sample.rows
     if rows < found.refit.evaluated_rows + found.rows:
         raise ModelError(
-            "the project has `refit: true`, but the training rows do not include the hold-out; pass"
-            " the outputs of the step `refit` to `package`",
+            "the project has `refit: true`, but the training rows do not include the hold-out",
+            hint="pass the outputs of the step `refit` to `package`",
             code="MissingRefit",
         )
     summary = summarize_table(pq.read_table(table))
@@ -302,6 +302,7 @@ def _count_rows(table: str, train: pd.DataFrame, found: Evaluation) -> Plain:
 def _require_empty_folder(folder: Path) -> None:
     if folder.exists() and any(folder.iterdir()):
         raise ModelError(
-            f"{folder}: the folder is not empty; choose an empty folder for the package",
+            f"{folder}: the folder is not empty",
+            hint="choose an empty folder for the package",
             code="OutputExists",
         )

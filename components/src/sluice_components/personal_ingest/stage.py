@@ -61,7 +61,8 @@ def ingest_private_plain(
     erasures, key = _read_inputs(base, plan)
     if expected and expected != _digest_inputs(erasures, key):
         raise SourceError(
-            "the erasure list or the pseudonym key changed after this run started; train again",
+            "the erasure list or the pseudonym key changed after this run started",
+            hint="train again",
             code="SourceChanged",
         )
     screen = Screen(plan=plan, erasures=erasures, key=key)

@@ -73,8 +73,8 @@ class BatchModel:
         numbers += ["lower", "upper"] if self.predictor.has_interval else []
         if probabilities and not self.predictor.has_confidence:
             raise OutputError(
-                "the model has no class probabilities; remove --probabilities, or train a "
-                "classifier that has `predict_proba`",
+                "the model has no class probabilities",
+                hint="remove --probabilities, or train a classifier that has `predict_proba`",
                 code="NoProbabilities",
             )
         self._adds_probabilities = probabilities

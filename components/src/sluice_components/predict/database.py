@@ -39,8 +39,8 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
         engine = sa.create_engine(sa.URL.create("sqlite", database=job.target))
     if engine.name == POSTGRES and len(job.table.rpartition(".")[2].encode()) > NAME_BYTES:
         raise OutputError(
-            f"{title}: PostgreSQL limits a table's name to {NAME_BYTES} bytes; choose a shorter "
-            "--table",
+            f"{title}: PostgreSQL limits a table's name to {NAME_BYTES} bytes",
+            hint="choose a shorter --table",
             code="TableNameTooLong",
         )
     try:
@@ -53,8 +53,8 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
         # SQLite's errors do not contain cell values
         cause = error.orig if engine.name == "sqlite" else format_fault(error.orig)
         raise OutputError(
-            f"{title}: the write failed: {cause}; check the user's permissions, the table's "
-            "column types and the free disk space",
+            f"{title}: the write failed: {cause}",
+            hint="check the user's permissions, the table's column types and the free disk space",
             code="WriteFailed",
         ) from None
     finally:
@@ -115,8 +115,9 @@ def _require_no_nul(piece: pa.Table, title: str) -> None:
     for name, values in zip(piece.column_names, piece.columns, strict=True):
         if values.type == pa.string() and pc.any(pc.match_substring(values, "\0")).as_py():
             raise OutputError(
-                f"{title}: the column {name!r} contains NUL characters, which PostgreSQL cannot "
-                "store in text; exclude it with --keep, or write to a file",
+                f"{title}: the column {name!r} contains NUL characters, which PostgreSQL cannot"
+                " store in text",
+                hint="exclude it with --keep, or write to a file",
                 code="UnsupportedCharacter",
             )
 
@@ -131,8 +132,8 @@ def _lock(connection: sa.Connection, job: BatchJob) -> None:
         key = sa.func.hashtext(job.table if "." in job.table else f"{home}.{job.table}")
         if not connection.scalar(sa.select(sa.func.pg_try_advisory_xact_lock(key))):
             raise OutputError(
-                f"{job.target_title}: another batch is writing to this table; wait, or choose "
-                "another --table",
+                f"{job.target_title}: another batch is writing to this table",
+                hint="wait, or choose another --table",
                 code="OutputLocked",
             )
 
@@ -152,8 +153,9 @@ def _clear(connection: sa.Connection, table: sa.Table, title: str) -> dict[str, 
     }
     if differing := there.keys() ^ {column.name for column in table.columns}:
         raise OutputError(
-            f"{title}: the existing table has different columns ({', '.join(sorted(differing))}), "
-            "so its rows were not replaced; choose another --table, or drop the table",
+            f"{title}: the existing table has different columns ({', '.join(sorted(differing))}),"
+            " so its rows were not replaced",
+            hint="choose another --table, or drop the table",
             code="TableSchemaMismatch",
         )
     connection.execute(table.delete())

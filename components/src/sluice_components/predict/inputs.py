@@ -148,8 +148,9 @@ class _Lookup:
         self._cells = {name: _take(cells[name], complete) for name in names}
         if not self._index.is_unique:
             raise JoinError(
-                f"{join.source.title}: a key of {', '.join(join.on)} occurs in more than one row, "
-                "so the join would multiply rows; remove the duplicates",
+                f"{join.source.title}: a key of {', '.join(join.on)} occurs in more than one row,"
+                " so the join would multiply rows",
+                hint="remove the duplicates",
                 code="DuplicateJoinKey",
             )
 

@@ -121,14 +121,14 @@ class BatchReport(_Value):
         """
         if not self.summary.rows:
             raise BatchError(
-                f"{self.source}: every row was rejected ({next(iter(self.reasons))}); see the "
-                f"reasons in {self.target}, and correct the source",
+                f"{self.source}: every row was rejected ({next(iter(self.reasons))})",
+                hint=f"see the reasons in {self.target}, and correct the source",
                 code="AllRowsRejected",
             )
         if self.ledger_error:
             raise BatchError(
-                f"{self.target} was written, but the batch was not recorded for monitoring: "
-                f"{self.ledger_error}; run it again when the ledger is available (it is counted "
-                "only once)",
+                f"{self.target} was written, but the batch was not recorded for monitoring:"
+                f" {self.ledger_error}",
+                hint="run it again when the ledger is available (it is counted only once)",
                 code="BatchNotRecorded",
             )

@@ -39,8 +39,8 @@ def choose_stable(deployment: Object) -> ModelChoice:
     name, stable = name_of(deployment), deployment.get("status", {}).get("stable") or {}
     if not stable.get("uri"):
         raise UnknownModelError(
-            f"{name}: the deployment has no stable revision yet; see `sluice rollout get {name}`, "
-            "or specify the model as models:/NAME/NUMBER",
+            f"{name}: the deployment has no stable revision yet",
+            hint=f"see `sluice rollout get {name}`, or specify the model as models:/NAME/NUMBER",
             code="NoStableRevision",
         )
     # a revision created before aliases were tracked may name an alias that has since moved
@@ -97,7 +97,8 @@ def _ask_cluster(choice: ModelChoice) -> ModelChoice:
     found = retry(lambda: connect().get(MODEL_DEPLOYMENT, namespace, name), UnavailableError)
     if found is None:
         raise UnknownModelError(
-            f"{namespace}/{name}: no such deployment; check its name and --namespace",
+            f"{namespace}/{name}: no such deployment",
+            hint="check its name and --namespace",
             code="DeploymentNotFound",
         )
     if warning := check_clearance(found, datetime.now(UTC)):
@@ -109,14 +110,15 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
     named = _REGISTERED.fullmatch(uri)
     if named is None:
         raise UnknownModelError(
-            f"{uri}: invalid model URI; use models:/NAME/NUMBER or models:/NAME@ALIAS",
+            f"{uri}: invalid model URI",
+            hint="use models:/NAME/NUMBER or models:/NAME@ALIAS",
             code="InvalidModelUri",
         )
     store = registry.sqlite_file(tracking_uri)
     if store is not None and not store.exists():
         raise UnknownModelError(
-            f"{store.parent}: no model has been trained in this workspace; run `sluice train`, or "
-            "pass the right --workspace or --registry",
+            f"{store.parent}: no model has been trained in this workspace",
+            hint="run `sluice train`, or pass the right --workspace or --registry",
             code="EmptyWorkspace",
         )
     client = retry(lambda: registry.connect(tracking_uri), RegistryUnavailableError)

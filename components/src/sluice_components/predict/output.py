@@ -48,15 +48,15 @@ class OutputTable:
         taken = {field.name.casefold() for field in added}
         if job.table and len(taken) < len(added):
             raise OutputError(
-                "two classes differ only in case, so a table cannot have a column for each; write "
-                "to a file, or remove --probabilities",
+                "two classes differ only in case, so a table cannot have a column for each",
+                hint="write to a file, or remove --probabilities",
                 code="OutputColumnConflict",
             )
         if clashes := [name for name in kept if name.casefold() in taken]:
             raise OutputError(
-                f"{rows.title}: the column {clashes[0]!r} has the same name as an output column; "
-                "exclude it with --keep, or rename the output columns with --prefix "
-                f"new_{job.prefix}",
+                f"{rows.title}: the column {clashes[0]!r} has the same name as an output column",
+                hint="exclude it with --keep, or rename the output columns with --prefix"
+                f" new_{job.prefix}",
                 code="OutputColumnConflict",
             )
         self.schema = pa.schema([*self._kept, *added])

@@ -107,8 +107,8 @@ def read_rows(
     if not types.has_values:
         lacking = "only empty rows" if pieces.rows else "no rows"
         raise SourceError(
-            f"{source.title}: the source has {lacking}, so {job.target_title} was not written; "
-            "check the program that writes the source",
+            f"{source.title}: the source has {lacking}, so {job.target_title} was not written",
+            hint="check the program that writes the source",
             code="NoRows",
         )
     warnings += [

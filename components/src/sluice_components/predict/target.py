@@ -39,9 +39,9 @@ def check_target(job: BatchJob) -> None:
     target, source = job.target, job.source
     if shows_secret(target):
         raise OutputError(
-            f"{hide_passwords(target).partition('?')[0]}: the output URL contains credentials; "
-            "put the password in an environment variable and reference it, in single quotes: "
-            "'postgresql://writer:$SHOP_PASSWORD@host/shop'",
+            f"{hide_passwords(target).partition('?')[0]}: the output URL contains credentials",
+            hint="put the password in an environment variable and reference it, in single quotes:"
+            " 'postgresql://writer:$SHOP_PASSWORD@host/shop'",
             code="InlineCredentials",
         )
     is_address = "://" in target and not target.startswith(_S3)
@@ -49,15 +49,16 @@ def check_target(job: BatchJob) -> None:
     is_sqlite = not is_address and Path(target).suffix.lower() in _SQLITE_SUFFIXES
     if not job.table and is_sqlite and not target.startswith(_S3):
         raise OutputError(
-            f"{job.target_title}: a database needs a table name; to write to SQLite, use `-o "
-            f"{shlex.quote(f'sqlite:///{target}')} --table predictions`",
+            f"{job.target_title}: a database needs a table name",
+            hint=f"to write to SQLite, use `-o {shlex.quote(f'sqlite:///{target}')} --table"
+            " predictions`",
             code="UnsupportedOutput",
         )
     if is_file == bool(job.table) or (job.table and target.startswith(_S3)):
         raise OutputError(
-            f"{job.target_title}: unsupported output; use a file or an s3:// object that ends "
-            f"with {', '.join(FORMATS)}, or a database with --table; --json prints the result as "
-            "JSON",
+            f"{job.target_title}: unsupported output",
+            hint=f"use a file or an s3:// object that ends with {', '.join(FORMATS)}, or a"
+            " database with --table; --json prints the result as JSON",
             code="UnsupportedOutput",
         )
     if not job.table or job.table.casefold() == (source.query or "").strip().casefold():
@@ -75,8 +76,8 @@ def require_apart(job: BatchJob, path: str) -> None:
     )
     if would_read(read, target):
         raise OutputError(
-            f"{job.target_title}: the output overlaps the batch's input; write the predictions to "
-            "another location",
+            f"{job.target_title}: the output overlaps the batch's input",
+            hint="write the predictions to another location",
             code="OutputOverlapsSource",
         )
 
@@ -112,7 +113,9 @@ def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
     """Write through a hidden file that is also the lock. One left by a killed batch is reused."""
     if path.exists() and not path.is_file():
         raise OutputError(
-            f"{path}: not a regular file; choose a file as the output", code="NotARegularFile"
+            f"{path}: not a regular file",
+            hint="choose a file as the output",
+            code="NotARegularFile",
         )
     path.parent.mkdir(parents=True, exist_ok=True)
     part = path.with_name(f".{path.name}.partial")
@@ -120,7 +123,8 @@ def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
     with io.BufferedWriter(NamedFile(descriptor, path)) as file:
         if not _lock(file.fileno(), part):
             raise OutputError(
-                f"{path}: another batch is writing to this file; wait, or choose another output",
+                f"{path}: another batch is writing to this file",
+                hint="wait, or choose another output",
                 code="OutputLocked",
             )
         try:

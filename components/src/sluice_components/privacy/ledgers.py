@@ -35,8 +35,8 @@ def list_ledgers(base: Path, workspace: Path | None, home: Path | None = None) -
         homes.append(recorded := (workspace.resolve() / line).resolve())
         if not _has_list(recorded):
             raise ProjectError(
-                f"subjects were erased in {recorded}, but its erasure list is gone; restore it, or"
-                f" remove its line from {workspace / _RECORD}",
+                f"subjects were erased in {recorded}, but its erasure list is gone",
+                hint=f"restore it, or remove its line from {workspace / _RECORD}",
                 code="ErasureListNotFound",
             )
     found = sorted({Path(one).resolve() for one in homes if one})

@@ -29,9 +29,9 @@ def read_key() -> bytes:
     if len(key) < MIN_KEY_LENGTH:
         fault = f"has fewer than {MIN_KEY_LENGTH} characters" if key else "is not set"
         raise SecretError(
-            f"{KEY_VARIABLE} {fault}, but pseudonyms and masked subjects need it; create a key"
-            f" with `openssl rand -hex 32`, and set {KEY_VARIABLE} or {KEY_VARIABLE}_FILE; in a"
-            " cluster, add it to the pipeline's Secret",
+            f"{KEY_VARIABLE} {fault}, but pseudonyms and masked subjects need it",
+            hint=f"create a key with `openssl rand -hex 32`, and set {KEY_VARIABLE} or"
+            f" {KEY_VARIABLE}_FILE; in a cluster, add it to the pipeline's Secret",
             code="InvalidPseudonymKey",
         )
     return key.encode()

@@ -130,8 +130,8 @@ class Screen:
         """Reject a table that has no rows left."""
         if not rows:
             raise SourceError(
-                "every row belongs to an erased subject, so there is nothing to train on; check"
-                " that `subject` names the right column",
+                "every row belongs to an erased subject, so there is nothing to train on",
+                hint="check that `subject` names the right column",
                 code="AllRowsErased",
             )
 

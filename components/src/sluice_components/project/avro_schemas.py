@@ -42,7 +42,7 @@ def read_schema(folder: Path, path: str) -> str:
         ProjectError: The file cannot be read, or is not JSON.
     """
     if not (folder / path).is_file():
-        raise ProjectError(f"{path}: no such file; name an .avsc file", code="FileNotFound")
+        raise ProjectError(f"{path}: no such file", hint="name an .avsc file", code="FileNotFound")
     try:
         schema = json.loads(read_text(folder / path))
     except ValueError as error:

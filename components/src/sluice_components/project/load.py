@@ -61,9 +61,10 @@ def _require_size(project: Project, file: str) -> None:
         size += packed_size([*features.names]) + _REASON * len(features.names)
     if size > LONGEST_PACKED:
         raise ProjectError(
-            f"{file}: the project is too large to pass to a pipeline step ({size:,} characters "
-            f"compressed, limit {LONGEST_PACKED:,}); remove unused columns from `schema`, long "
-            "`categories` lists, and unneeded code from the module of `features.function`",
+            f"{file}: the project is too large to pass to a pipeline step ({size:,} characters"
+            f" compressed, limit {LONGEST_PACKED:,})",
+            hint="remove unused columns from `schema`, long `categories` lists, and unneeded code"
+            " from the module of `features.function`",
             code="ProjectTooLarge",
         )
 

@@ -94,7 +94,8 @@ def _read_view(folder: Path, path: str) -> Document:
         raise ProjectError(f"{path}: {messages[error.code]}", code=error.code) from error
     if "use" in document.values:
         raise ProjectError(
-            f"{path}: a shared view cannot `use` another file; refer to that file directly",
+            f"{path}: a shared view cannot `use` another file",
+            hint="refer to that file directly",
             code="UnknownField",
         )
     return document

@@ -160,11 +160,14 @@ def read_text(file: Path) -> str:
         return file.read_text(encoding="utf-8")
     except FileNotFoundError as error:
         raise ProjectError(
-            f"{file}: no such file; run `sluice init` to create a project file", code="FileNotFound"
+            f"{file}: no such file",
+            hint="run `sluice init` to create a project file",
+            code="FileNotFound",
         ) from error
     except UnicodeDecodeError as error:
         raise ProjectError(
-            f"{file}: not UTF-8 text (byte {error.start}); save it as UTF-8",
+            f"{file}: not UTF-8 text (byte {error.start})",
+            hint="save it as UTF-8",
             code="EncodingMismatch",
         ) from error
     except OSError as error:

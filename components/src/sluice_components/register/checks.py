@@ -26,7 +26,7 @@ def open_complete_package(folder: Path) -> ModelPackage:
         for check in CHECKS:
             check(package)
     except PackageError as error:
-        raise RegistrationError(f"{folder}: not registered: {error}", code=error.code) from error
+        raise RegistrationError.wrap(error, f"{folder}: not registered: ") from error
     return package
 
 
@@ -58,8 +58,9 @@ def require_serving_report(package: ModelPackage, serving: ServingReport | None)
     is_asked = "serving_test" in package.lineage["parameters"].get("values", {})
     if is_asked and (serving is None or serving.digest != package.digest):
         raise RegistrationError(
-            f"{package.folder}: not registered: its project has `serving_test`, but this package "
-            "was not tested; pass the report of the `serving-test` step to `register`",
+            f"{package.folder}: not registered: its project has `serving_test`, but this package"
+            " was not tested",
+            hint="pass the report of the `serving-test` step to `register`",
             code="MissingServingTest",
         )
 
@@ -72,8 +73,9 @@ def require_serving_accepted(serving: ServingReport) -> None:
     """
     if serving.refusals:
         raise AcceptanceError(
-            f"not registered: {'; '.join(serving.refusals)}; change the model, or `acceptance` or "
-            "`serving_test` in the project file; if the machine was busy, train again",
+            f"not registered: {'; '.join(serving.refusals)}",
+            hint="change the model, or `acceptance` or `serving_test` in the project file; if the"
+            " machine was busy, train again",
             code="ServingTestFailed",
         )
 
@@ -91,8 +93,8 @@ def require_signature(package: ModelPackage) -> None:
     signature = described.get("signature") or {}
     if not (signature.get("inputs") and signature.get("outputs")):
         raise RegistrationError(
-            f"{package.folder}: not registered: {MODEL} has no signature for inputs and outputs; "
-            "save the model with one (as the `package` step does), then seal it again",
+            f"{package.folder}: not registered: {MODEL} has no signature for inputs and outputs",
+            hint="save the model with one (as the `package` step does), then seal it again",
             code="MissingSignature",
         )
 
@@ -102,7 +104,8 @@ def require_profile(package: ModelPackage) -> None:
     _require_file(package, PROFILE, "the profile of the training data")
     if package.profile.rows == 0:
         raise RegistrationError(
-            f"{package.folder}: not registered: {PROFILE} has no rows; profile the training data",
+            f"{package.folder}: not registered: {PROFILE} has no rows",
+            hint="profile the training data",
             code="EmptyProfile",
         )
 
@@ -120,8 +123,8 @@ def require_evaluation(package: ModelPackage) -> None:
 def _require_file(package: ModelPackage, path: str, what: str) -> None:
     if path not in package.manifest.files:
         raise RegistrationError(
-            f"{package.folder}: not registered: {path} ({what}) is missing; package the model "
-            "again",
+            f"{package.folder}: not registered: {path} ({what}) is missing",
+            hint="package the model again",
             code="MissingPackageFile",
         )
 

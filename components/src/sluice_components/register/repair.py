@@ -185,9 +185,9 @@ def _require_own_location(version: RegisteredVersion, registry: str, folder: Pat
     else:
         return
     raise RegistrationError(
-        f"models:/{version.name}/{version.version}: cannot repair the package, because "
-        f"{hide_passwords(version.source)} {content}; delete this version, and train or import the "
-        "model again",
+        f"models:/{version.name}/{version.version}: cannot repair the package, because"
+        f" {hide_passwords(version.source)} {content}",
+        hint="delete this version, and train or import the model again",
         code="SharedLocation",
     )
 
@@ -250,9 +250,10 @@ def _copy_files(files: Mapping[str, Path], to: Path) -> Path:
 
 def _build_no_copy_error(version: RegisteredVersion, what: str) -> NoIntactCopyError:
     return NoIntactCopyError(
-        f"models:/{version.name}/{version.version}: cannot repair the package, because no intact "
-        f"copy of {what} was found; pass a backup of the package with --from FOLDER, or train or "
-        "import the model again, which restores this version if the inputs are unchanged"
+        f"models:/{version.name}/{version.version}: cannot repair the package, because no intact"
+        f" copy of {what} was found",
+        hint="pass a backup of the package with --from FOLDER, or train or import the model again,"
+        " which restores this version if the inputs are unchanged",
     )
 
 

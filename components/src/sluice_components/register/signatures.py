@@ -46,7 +46,7 @@ def find_signing_key() -> PrivateKey | None:
     try:
         return PrivateKey.parse(value, SIGNING_KEY) if is_text else PrivateKey.read(Path(value))
     except SigningError as error:
-        raise SecretError(str(error), code=error.code) from None
+        raise SecretError.wrap(error) from None
 
 
 def sign_package(package: ModelPackage, key: PrivateKey) -> str:
@@ -112,8 +112,8 @@ def copy_signatures(signatures: Sequence[str], version: RegisteredVersion, regis
 def _locate(source: str) -> str:
     if source.startswith(REFERENCES):
         raise RegistrationError(
-            f"{source}: this registry has no location for signatures; register the package in"
-            " MLflow",
+            f"{source}: this registry has no location for signatures",
+            hint="register the package in MLflow",
             code="UnsupportedRegistry",
         )
     path = find_local_path(source)

@@ -43,14 +43,15 @@ def find_ledger(base: Path | str, reviewed: Reviewed) -> str | None:
         file = find_sqlite_file(url)
         if file is not None and not Path(base, file).exists():
             raise SourceError(
-                f"reviewed: no ledger found at {Path(base, file)}; correct `reviewed.ledger` or "
-                f"{URL_VARIABLE}",
+                f"reviewed: no ledger found at {Path(base, file)}",
+                hint=f"correct `reviewed.ledger` or {URL_VARIABLE}",
                 code="LedgerNotFound",
             )
         return url if file is None else sqlite_url(Path(base, file))
     if "://" in str(base):
         raise SourceError(
-            f"reviewed: no ledger is configured; set `reviewed.ledger` or {URL_VARIABLE}",
+            "reviewed: no ledger is configured",
+            hint=f"set `reviewed.ledger` or {URL_VARIABLE}",
             code="LedgerNotConfigured",
         )
     file = Path(os.environ.get("SLUICE_HOME") or Path(base, ".sluice"), "ledger.db")

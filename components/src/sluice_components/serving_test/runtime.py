@@ -27,7 +27,8 @@ def find_serving_python() -> Path:
     if not named and find_spec("sluice_serving") is not None:
         return Path(sys.executable)
     raise ModelServerError(
-        f"{python}: the serving runtime is not installed there; run `make init`, or set "
-        f"{SERVING_PYTHON} to a Python interpreter that has sluice-serving installed",
+        f"{python}: the serving runtime is not installed there",
+        hint=f"run `make init`, or set {SERVING_PYTHON} to a Python interpreter that has"
+        " sluice-serving installed",
         code="ServingRuntimeNotInstalled",
     )

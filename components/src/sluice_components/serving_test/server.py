@@ -123,8 +123,9 @@ def _wait_until_ready(server: subprocess.Popen[bytes], url: str, log: Path) -> M
         f"was not ready after {START_SECONDS} s" if status is None else f"exited with code {status}"
     )
     raise ModelServerError(
-        f"the model server {what} ({last}); check the step's memory limit, and that "
-        f"{find_serving_python()} has sluice-serving, or set {SERVING_PYTHON}",
+        f"the model server {what} ({last})",
+        hint=f"check the step's memory limit, and that {find_serving_python()} has sluice-serving,"
+        f" or set {SERVING_PYTHON}",
         code="ModelServerStartFailed",
     )
 

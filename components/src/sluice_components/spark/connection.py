@@ -57,8 +57,9 @@ def connect(settings: SparkSettings) -> "RemoteSession":
     """
     if find_spec("pyspark") is None:
         raise SparkError(
-            "the Spark engine requires the package pyspark-client; install Sluice with the extra "
-            "`spark`, as in `pip install 'sluice[spark] @ git+URL'`",
+            "the Spark engine requires the package pyspark-client",
+            hint="install Sluice with the extra `spark`, as in `pip install 'sluice[spark] @"
+            " git+URL'`",
             code="MissingExtra",
         )
     warnings.filterwarnings("ignore", _NEEDLESS_WARNINGS)
@@ -97,36 +98,38 @@ def _explain(server: str, message: str) -> SparkError:
     cause = (details[1] if details else _find_cause(message))[:_LONGEST_CAUSE]
     if re.search(r"UNAUTHENTICATED|PERMISSION_DENIED", message):
         return SparkError(
-            f"{server}: the server rejected the credentials ({cause}); check the parameter "
-            "`token` of the address, and the variable that it references",
+            f"{server}: the server rejected the credentials ({cause})",
+            hint="check the parameter `token` of the address, and the variable that it references",
             code="SparkAccessDenied",
         )
     if re.search(r"StatusCode\.(UNAVAILABLE|CANCELLED)|RETRIES_EXCEEDED|INVALID_HANDLE", message):
         return SparkUnavailableError(
-            f"{server}: the Spark Connect server is unavailable or has restarted ({cause}); check "
-            "the address and that the server is running, then run the command again"
+            f"{server}: the Spark Connect server is unavailable or has restarted ({cause})",
+            hint="check the address and that the server is running, then run the command again",
         )
     if found := _PYTHON_FAILURE.search(message):
         return SparkError(
-            f"{server}: the workers cannot start Sluice's Python ({found[0][:_LONGEST_CAUSE]}); "
-            "set PYSPARK_PYTHON of the Connect server to the Python of a Sluice installation that "
-            "every worker has",
+            f"{server}: the workers cannot start Sluice's Python ({found[0][:_LONGEST_CAUSE]})",
+            hint="set PYSPARK_PYTHON of the Connect server to the Python of a Sluice installation"
+            " that every worker has",
             code="SparkWorkerEnvironment",
         )
     if "Failed to find data source: kafka" in message:
         return SparkError(
-            f"{server}: Spark has no Kafka connector; start the Connect server with `--packages "
-            "org.apache.spark:spark-sql-kafka-0-10_2.13:VERSION`, where VERSION is Spark's",
+            f"{server}: Spark has no Kafka connector",
+            hint="start the Connect server with `--packages"
+            " org.apache.spark:spark-sql-kafka-0-10_2.13:VERSION`, where VERSION is Spark's",
             code="SparkKafkaMissing",
         )
     if _FULL_DISK in message:
         return SparkError(
-            f"{server}: the disk of a worker is full; give `spark.local.dir` more space, or add "
-            "workers",
+            f"{server}: the disk of a worker is full",
+            hint="give `spark.local.dir` more space, or add workers",
             code="SparkDiskFull",
         )
     return SparkError(
-        f"{server}: the Spark job failed: {cause}; see the log of the Connect server",
+        f"{server}: the Spark job failed: {cause}",
+        hint="see the log of the Connect server",
         code="SparkJobFailed",
     )
 

@@ -219,15 +219,17 @@ class SparkSession:
     def _unpack(self, problem: str, result: bytes) -> Any:
         if problem:
             raise SparkError(
-                f"{self.address}: the workers need the same Sluice installation as this "
-                f"client, but {problem}; install it on every worker, and set PYSPARK_PYTHON of the "
-                "Connect server to its Python",
+                f"{self.address}: the workers need the same Sluice installation as this client,"
+                f" but {problem}",
+                hint="install it on every worker, and set PYSPARK_PYTHON of the Connect server to"
+                " its Python",
                 code="SparkWorkerEnvironment",
             )
         value, error = pickle.loads(result)  # noqa: S301 - the cluster already runs our code
         if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
             raise SparkError(
-                f"{self._staging}: the staging folder is full; free some space, or {ADVICE}",
+                f"{self._staging}: the staging folder is full",
+                hint=f"free some space, or {ADVICE}",
                 code="SparkDiskFull",
             ) from error
         if error is not None:
@@ -251,9 +253,9 @@ class SparkSession:
             if not is_late.is_set():
                 raise
             raise SparkUnavailableError(
-                f"{self.address}: Spark ran no task within {format_duration(timeout)}; "
-                "check that it has executors with free cores, or increase "
-                "`engine.spark.start_timeout`",
+                f"{self.address}: Spark ran no task within {format_duration(timeout)}",
+                hint="check that it has executors with free cores, or increase"
+                " `engine.spark.start_timeout`",
                 code="NoSparkWorkers",
             ) from None
         finally:

@@ -92,12 +92,13 @@ def _allocate_holdout(sizes: Mapping[int, int], plan: SplitPlan) -> dict[int, in
         return {stratum: min(quota, sizes[stratum] - 1) for stratum, quota in quotas.items()}
     if isinstance(plan.split, GroupedSplit):
         raise TargetError(
-            f"cannot split {format_count(owners, 'group')} (by {', '.join(plan.split.by)}): none "
-            "would be left for training; choose another column for `split.by`",
+            f"cannot split {format_count(owners, 'group')} (by {', '.join(plan.split.by)}): none"
+            " would be left for training",
+            hint="choose another column for `split.by`",
             code="TooFewGroups",
         )
     raise TargetError(
-        f"cannot split {format_count(owners, 'distinct row')}: none would be left for training; "
-        "add rows, or reduce `split.holdout`",
+        f"cannot split {format_count(owners, 'distinct row')}: none would be left for training",
+        hint="add rows, or reduce `split.holdout`",
         code="TooFewRows",
     )

@@ -39,9 +39,9 @@ def _check_shared_rows(train: pd.DataFrame, holdout: pd.DataFrame) -> None:
     if shared.any():
         example = describe_row(holdout[shared])
         raise LeakageError(
-            "data leakage: the training data contains "
-            f"{format_count(int(shared.sum()), 'hold-out row')} (first: {example}); remove the "
-            "duplicate rows from the source, or use another `split`",
+            "data leakage: the training data contains"
+            f" {format_count(int(shared.sum()), 'hold-out row')} (first: {example})",
+            hint="remove the duplicate rows from the source, or use another `split`",
             code="HoldoutOverlap",
         )
 
@@ -53,9 +53,9 @@ def _check_shared_owners(train: pd.DataFrame, holdout: pd.DataFrame, by: list[st
         row = describe_row(holdout[shared])
         first = ", ".join(f"{name} {row[name]!r}" for name in by)
         raise LeakageError(
-            "data leakage: the training data contains the group of "
-            f"{format_count(int(shared.sum()), 'hold-out row')} (first: {first}); keep groups "
-            "together with `split: {method: grouped}`",
+            "data leakage: the training data contains the group of"
+            f" {format_count(int(shared.sum()), 'hold-out row')} (first: {first})",
+            hint="keep groups together with `split: {method: grouped}`",
             code="GroupOverlap",
         )
 
@@ -68,8 +68,9 @@ def check_time_order(
     if last >= first - gap:
         late = int((train >= first - gap).sum())
         raise LeakageError(
-            f"data leakage: {train.name!r} is too late in {format_count(late, 'training row')} "
-            f"(up to {last}), because the hold-out starts at {first} and the gap is {gap}; start "
-            "the hold-out later (`split.after`, `split.holdout`), or shorten `split.gap`",
+            f"data leakage: {train.name!r} is too late in {format_count(late, 'training row')} (up"
+            f" to {last}), because the hold-out starts at {first} and the gap is {gap}",
+            hint="start the hold-out later (`split.after`, `split.holdout`), or shorten"
+            " `split.gap`",
             code="TimeOverlap",
         )

@@ -206,9 +206,9 @@ def _split_by_owner(
     if shared:
         is_grouped = isinstance(task.plan.split, GroupedSplit)
         raise LeakageError(
-            f"data leakage: the hold-out contains {'the group' if is_grouped else 'a copy'} of "
-            f"{format_count(shared, 'training row')}; check that all workers of the engine read "
-            "the same files, and train again",
+            f"data leakage: the hold-out contains {'the group' if is_grouped else 'a copy'} of"
+            f" {format_count(shared, 'training row')}",
+            hint="check that all workers of the engine read the same files, and train again",
             code="GroupOverlap" if is_grouped else "HoldoutOverlap",
         )
     return learned, held

@@ -90,7 +90,8 @@ def refuse_empty_window(plan: SplitPlan, times: "pd.Series[Any]") -> SourceError
     """Return the error for a window that contains none of the times."""
     assert plan.window is not None, "only a window excludes rows"
     return SourceError(
-        f"no rows are in the window from {plan.window.start} to {plan.window.end}: the column "
-        f"{plan.time!r} ranges from {times.min()} to {times.max()}; change `window`",
+        f"no rows are in the window from {plan.window.start} to {plan.window.end}: the column"
+        f" {plan.time!r} ranges from {times.min()} to {times.max()}",
+        hint="change `window`",
         code="EmptyWindow",
     )

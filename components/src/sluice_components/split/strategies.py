@@ -53,9 +53,10 @@ def refuse_empty_side(
 ) -> LeakageError:
     """Return the error for a hold-out from `first` that leaves these training and held-out rows."""
     return LeakageError(
-        f"one side of the split is empty: a hold-out that starts at {first} leaves "
-        f"{format_count(rows[0], 'row')} for training and {rows[1]} held out (times range from "
-        f"{times.min()} to {times.max()}, and the gap is {split.gap}); change `split` or `window`",
+        f"one side of the split is empty: a hold-out that starts at {first} leaves"
+        f" {format_count(rows[0], 'row')} for training and {rows[1]} held out (times range from"
+        f" {times.min()} to {times.max()}, and the gap is {split.gap})",
+        hint="change `split` or `window`",
         code="EmptySplit",
     )
 
@@ -133,8 +134,8 @@ def _draw_owners(
         return draw()[1]
     except ValueError as error:
         raise TargetError(
-            f"cannot split {format_count(owners, 'group')} (by {', '.join(split.by)}): {error}; "
-            "choose another column for `split.by`",
+            f"cannot split {format_count(owners, 'group')} (by {', '.join(split.by)}): {error}",
+            hint="choose another column for `split.by`",
             code="TooFewGroups",
         ) from error
 
@@ -148,7 +149,8 @@ def _require_two_rows_per_class(classes: NDArray[np.object_], target: str) -> No
 def refuse_small_class(name: object, target: str) -> TargetError:
     """Return the error for a class that cannot be on both sides of a stratified split."""
     return TargetError(
-        f"the class {name} of the target {target!r} has only one distinct row, but a "
-        "stratified split needs at least two; add rows, or remove the class",
+        f"the class {name} of the target {target!r} has only one distinct row, but a stratified"
+        " split needs at least two",
+        hint="add rows, or remove the class",
         code="ClassTooSmall",
     )

@@ -29,8 +29,8 @@ def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
 def refuse_empty_target(target: Target, rows: int) -> TargetError:
     """Return the error for a target that is missing in all rows."""
     return TargetError(
-        f"the target {target.column!r} is missing in all {rows:,} rows; choose another "
-        "`target.column`, or a `window` in which the outcome is known",
+        f"the target {target.column!r} is missing in all {rows:,} rows",
+        hint="choose another `target.column`, or a `window` in which the outcome is known",
         code="EmptyTarget",
     )
 
@@ -59,14 +59,15 @@ def require_positive_class(frame: pd.DataFrame, target: Target) -> None:
     classes = sorted(map(str, frame[target.name].unique()))
     if len(classes) > 2:  # noqa: PLR2004 - a positive and a negative class
         raise TargetError(
-            f"`target.positive` and `target.threshold` require two classes, but {target.name!r} has"
-            f" {len(classes):,}: {format_names(classes)}; remove these keys",
+            f"`target.positive` and `target.threshold` require two classes, but {target.name!r}"
+            f" has {len(classes):,}: {format_names(classes)}",
+            hint="remove these keys",
             code="RequiresTwoClasses",
         )
     if target.positive not in {None, *classes}:
         raise TargetError(
-            f"target.positive: {target.positive!r} is not a class of {target.name!r}; choose one of"
-            f" {format_names(classes)}",
+            f"target.positive: {target.positive!r} is not a class of {target.name!r}",
+            hint=f"choose one of {format_names(classes)}",
             code="InvalidPositiveClass",
         )
 
@@ -83,8 +84,8 @@ def require_two_classes(classes: Collection[Any], rows: int, target: Target, whe
         )
         what = "value" if target.task is Task.REGRESSION else "class"
         raise TargetError(
-            f"the target {target.name!r}{limit} has only the {what} {next(iter(classes))} in the "
-            f"{format_count(rows, 'row')} of the {where}; change `target`, `window` or "
-            "`split`",
+            f"the target {target.name!r}{limit} has only the {what} {next(iter(classes))} in the"
+            f" {format_count(rows, 'row')} of the {where}",
+            hint="change `target`, `window` or `split`",
             code="SingleClass",
         )

@@ -54,8 +54,8 @@ def explain_avro_errors(file: TableFile) -> Iterator[None]:
         raise
     except RecursionError:
         raise SourceError(
-            f"{file.name}: records are nested too deeply to become columns; write each row as one "
-            "flat record",
+            f"{file.name}: records are nested too deeply to become columns",
+            hint="write each row as one flat record",
             code="NestingTooDeep",
         ) from None
     except MemoryError:
@@ -118,7 +118,8 @@ def _list_fields(file: TableFile, schema: Any) -> list[str]:
 
 def _refuse_values(file: TableFile) -> SourceError:
     return SourceError(
-        f"{file.name}: the Avro file has values that are not records; write each row as a record",
+        f"{file.name}: the Avro file has values that are not records",
+        hint="write each row as a record",
         code="InvalidRecord",
     )
 
@@ -162,8 +163,8 @@ class _SchemaCheck:
         is_array = schema["type"] == "array"
         if not self._takes_bytes(schema["items" if is_array else "values"]) and is_array:
             raise SourceError(
-                f"{self._file.name}: the Avro schema has an array whose items cannot hold a value; "
-                "remove that field, or give its items a type",
+                f"{self._file.name}: the Avro schema has an array whose items cannot hold a value",
+                hint="remove that field, or give its items a type",
                 code="InvalidRecord",
             )
 

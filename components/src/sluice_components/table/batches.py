@@ -228,7 +228,7 @@ def _require_valid_text(file: TableFile, table: pa.Table) -> None:
     for field in table.schema:
         if find_declared(field) == INVALID_TEXT:
             raise SourceError(
-                f"{file.name}: the column {field.name!r} has text that is not valid UTF-8; export "
-                "the file again as UTF-8",
+                f"{file.name}: the column {field.name!r} has text that is not valid UTF-8",
+                hint="export the file again as UTF-8",
                 code="MixedEncoding",
             )

@@ -119,8 +119,8 @@ def _mark_end(stream: Any, file: TableFile, layout: Layout) -> ConvertedStream:
     def convert(block: bytes) -> bytes:
         if block.endswith(bytes(_LEAST_ZEROS)):
             raise SourceError(
-                f"{file.name}: the file is incomplete (it has NUL bytes instead of text); wait "
-                "until it is completely written, or export it again",
+                f"{file.name}: the file is incomplete (it has NUL bytes instead of text)",
+                hint="wait until it is completely written, or export it again",
                 code="IncompleteFile",
             )
         return block or next(marks, b"")
@@ -234,8 +234,8 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
         yield on_row
     except UnicodeDecodeError as error:
         raise SourceError(
-            f"{file.name}: the file is not valid {layout.encoding}, or is truncated; correct or "
-            "remove `encoding`",
+            f"{file.name}: the file is not valid {layout.encoding}, or is truncated",
+            hint="correct or remove `encoding`",
             code="EncodingMismatch",
         ) from error
     except pa.ArrowInvalid as error:
@@ -288,8 +288,8 @@ def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
 
 def _build_quote_error(location: str) -> SourceError:
     return SourceError(
-        f"{location}: a quote is opened and never closed; close it, or wait until the file is "
-        "completely written",
+        f"{location}: a quote is opened and never closed",
+        hint="close it, or wait until the file is completely written",
         code="UnclosedQuote",
     )
 
@@ -367,7 +367,8 @@ def _fill_row(file: TableFile, layout: Layout, line: int, row: list[str]) -> lis
 def _refuse_row(file: TableFile, layout: Layout, line: int, fault: str) -> SourceError:
     separator = "spaces" if layout.separator == BLANKS else repr(layout.separator)
     return SourceError(
-        f"{file.name}:{line}: {fault}; quote any text that contains {separator}, or wait until the "
-        "file is completely written",
+        f"{file.name}:{line}: {fault}",
+        hint=f"quote any text that contains {separator}, or wait until the file is completely"
+        " written",
         code="InvalidDelimitedText",
     )

@@ -37,5 +37,7 @@ def refuse_duplicate(source: str, column: str, *, can_nest: bool) -> SourceError
     is_nested = can_nest and "." in column
     where = "both as a name and as a nested field" if is_nested else "more than once in the header"
     return SourceError(
-        f"{source}: the column {column!r} appears {where}; rename one", code="DuplicateColumn"
+        f"{source}: the column {column!r} appears {where}",
+        hint="rename one",
+        code="DuplicateColumn",
     )

@@ -151,9 +151,10 @@ class TableFile:
         """
         if size > self.largest:
             raise SourceError(
-                f"{self.name}: the uncompressed size is at least {format_size(size)}, above the "
-                f"limit of {format_size(self.largest)}; if that is expected, set `max_unpacked: "
-                f"{format_size(2 * size, space='')}` for this source",
+                f"{self.name}: the uncompressed size is at least {format_size(size)}, above the"
+                f" limit of {format_size(self.largest)}",
+                hint=f"if that is expected, set `max_unpacked: {format_size(2 * size, space='')}`"
+                " for this source",
                 code="SizeLimitExceeded",
             )
 
@@ -165,9 +166,10 @@ class TableFile:
         """
         if size > self.most_memory:
             raise SourceError(
-                f"{self.name}: its records need at least {format_size(size)} of memory, although "
-                f"the file has only {format_size(self.size)}; if that is expected, set "
-                f"`max_unpacked: {format_size(2 * size, space='')}` for this source",
+                f"{self.name}: its records need at least {format_size(size)} of memory, although"
+                f" the file has only {format_size(self.size)}",
+                hint=f"if that is expected, set `max_unpacked: {format_size(2 * size, space='')}`"
+                " for this source",
                 code="SizeLimitExceeded",
             )
 
@@ -342,7 +344,8 @@ def _require_unpacked(file: TableFile, found: FileType) -> None:
         start = bytes(stream.read(_TYPE_BYTES))
     if found is not FileType.AVRO and start != read_head(file, _TYPE_BYTES):
         raise SourceError(
-            f"{file.name}: this is a compressed {found.title()} file; decompress it first",
+            f"{file.name}: this is a compressed {found.title()} file",
+            hint="decompress it first",
             code="UnsupportedCompression",
         )
 
@@ -355,7 +358,8 @@ def read_head(file: TableFile, size: int = HEAD_BYTES) -> bytes:
     """
     if file.size == 0:
         raise SourceError(
-            f"{file.name}: the file is empty; export it again, or choose another file",
+            f"{file.name}: the file is empty",
+            hint="export it again, or choose another file",
             code="EmptyFile",
         )
     with open_content(file) as stream:
@@ -377,11 +381,14 @@ def open_content(file: TableFile) -> Iterator[LimitedStream]:
                 yield LimitedStream(stream, file)
     except PermissionError as error:
         raise SourceError(
-            f"{file.name}: permission denied; make the file readable", code="PermissionDenied"
+            f"{file.name}: permission denied",
+            hint="make the file readable",
+            code="PermissionDenied",
         ) from error
     except _BROKEN as error:
         raise SourceError(
-            f"{file.name}: the file is corrupt or truncated: {error}; export it again",
+            f"{file.name}: the file is corrupt or truncated: {error}",
+            hint="export it again",
             code="CorruptFile",
         ) from error
 
@@ -412,12 +419,13 @@ def _open_member(file: TableFile, archive: zipfile.ZipFile, member: str) -> Any:
     except RuntimeError as error:
         if isinstance(error, NotImplementedError):
             raise SourceError(
-                f"{file.name}: the archive uses an unsupported compression method; extract it "
-                "first",
+                f"{file.name}: the archive uses an unsupported compression method",
+                hint="extract it first",
                 code="UnsupportedCompression",
             ) from error
         raise SourceError(
-            f"{file.name}: the archive is password-protected; extract it first",
+            f"{file.name}: the archive is password-protected",
+            hint="extract it first",
             code="PasswordProtected",
         ) from error
 
@@ -441,8 +449,9 @@ def _member(file: TableFile, packed: Any) -> str | None:
     if len(members) != 1:
         shown = ", ".join(sorted(names)[:5])
         raise SourceError(
-            f"{file.name}: the archive must contain exactly one file, but it has {len(members)} "
-            f"({shown}); extract it, and use one of the files or their folder",
+            f"{file.name}: the archive must contain exactly one file, but it has {len(members)}"
+            f" ({shown})",
+            hint="extract it, and use one of the files or their folder",
             code="AmbiguousArchive",
         )
     file.require_size(members[0].file_size)

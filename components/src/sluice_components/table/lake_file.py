@@ -58,8 +58,9 @@ class LakeFile(FolderFile):
         has_ids = any(FIELD_ID in (field.metadata or {}) for field in stored)
         if not has_ids and all(_find_place(field, list(stored)) is None for field in self.schema):
             raise SourceError(
-                f"{self.name}: the file has no field IDs and none of the table's columns; rewrite "
-                "the file or, for Iceberg, set the table property `schema.name-mapping.default`",
+                f"{self.name}: the file has no field IDs and none of the table's columns",
+                hint="rewrite the file or, for Iceberg, set the table property"
+                " `schema.name-mapping.default`",
                 code="TableSchemaMismatch",
             )
         places = (_find_place(field, list(stored)) for field in fields)
@@ -73,8 +74,9 @@ class LakeFile(FolderFile):
         """
         if stored != (logged := self.rows + len(self.deleted)):
             raise SourceError(
-                f"{self.name}: the file has {stored:,} rows, but the table's log records "
-                f"{logged:,}; restore the file, or read another `version`",
+                f"{self.name}: the file has {stored:,} rows, but the table's log records"
+                f" {logged:,}",
+                hint="restore the file, or read another `version`",
                 code="CorruptFile",
             )
 
@@ -103,8 +105,9 @@ class LakeFile(FolderFile):
             return self._convert(stored[place][1], field.type, name)
         except (pa.ArrowInvalid, pa.ArrowNotImplementedError, pa.ArrowTypeError):
             raise SourceError(
-                f"{self.name}: the column {name!r} is stored as {stored[place][0].type}, but the "
-                f"table declares {field.type}; rewrite the file, or read another `version`",
+                f"{self.name}: the column {name!r} is stored as {stored[place][0].type}, but the"
+                f" table declares {field.type}",
+                hint="rewrite the file, or read another `version`",
                 code="TableSchemaMismatch",
             ) from None
 

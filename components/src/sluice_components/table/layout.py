@@ -76,8 +76,9 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
         and len(beginning.encode(encoding, "replace")) >= _LONGEST_HEADER - _CUT_BYTES
     ):
         raise SourceError(
-            f"{file.name}: the first line is longer than the limit of "
-            f"{format_size(_LONGEST_HEADER)}; save fewer columns, or check the line endings",
+            f"{file.name}: the first line is longer than the limit of"
+            f" {format_size(_LONGEST_HEADER)}",
+            hint="save fewer columns, or check the line endings",
             code="RowTooLong",
         )
     sep_line = lines[0].strip().strip('"') if lines else ""
@@ -93,7 +94,8 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     rows = split_rows(text, separator)
     if not rows and skip:
         raise SourceError(
-            f"{file.name}: no table found after line {skip}; correct `skip`",
+            f"{file.name}: no table found after line {skip}",
+            hint="correct `skip`",
             code="SkipBeyondTable",
         )
     if not rows:
@@ -171,9 +173,9 @@ def find_unicode_encoding(head: bytes) -> str | None:
 def _require_one_encoding(file: TableFile, head: bytes, wrong: UnicodeDecodeError) -> None:
     if _UTF8_LETTER.search(head) or _UTF8_LETTER.search(wrong.object):
         raise SourceError(
-            f"{file.name}: only part of the file is valid UTF-8, so it may be truncated, "
-            "concatenated from several files, or in another encoding; save it again as UTF-8, or "
-            "set `encoding` under the source",
+            f"{file.name}: only part of the file is valid UTF-8, so it may be truncated,"
+            " concatenated from several files, or in another encoding",
+            hint="save it again as UTF-8, or set `encoding` under the source",
             code="MixedEncoding",
         ) from wrong
 
@@ -235,14 +237,14 @@ def _decode(file: TableFile, head: bytes, encoding: str) -> str:
         text = codecs.getincrementaldecoder(encoding)().decode(head)
     except UnicodeDecodeError as error:
         raise SourceError(
-            f"{file.name}: the file is not valid {encoding} (byte {error.start}); correct or "
-            "remove `encoding`",
+            f"{file.name}: the file is not valid {encoding} (byte {error.start})",
+            hint="correct or remove `encoding`",
             code="EncodingMismatch",
         ) from error
     if "\x00" in text:
         raise SourceError(
-            f"{file.name}: not a table: the file is binary, or contains NUL characters; save it "
-            "again as CSV",
+            f"{file.name}: not a table: the file is binary, or contains NUL characters",
+            hint="save it again as CSV",
             code="NotATable",
         )
     return text.removeprefix("\ufeff")

@@ -143,14 +143,15 @@ def _open(file: TableFile) -> Iterator[Any]:
             yield stream
     except UnicodeDecodeError as error:
         raise SourceError(
-            f"{file.name}: a column name is not valid UTF-8, which Parquet requires; export the "
-            "file again with UTF-8 names",
+            f"{file.name}: a column name is not valid UTF-8, which Parquet requires",
+            hint="export the file again with UTF-8 names",
             code="CorruptFile",
         ) from error
     except (pa.ArrowException, OSError) as error:
         what = str(error).partition("\n")[0]
         raise SourceError(
-            f"{file.name}: cannot be read as a Parquet file: {what}; export the file again",
+            f"{file.name}: cannot be read as a Parquet file: {what}",
+            hint="export the file again",
             code="CorruptFile",
         ) from error
 

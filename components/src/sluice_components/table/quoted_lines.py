@@ -40,8 +40,9 @@ def require_separate_fields(file: TableFile, layout: Layout, expected: Collectio
 def refuse_quoted_lines(where: str, separator: str) -> SourceError:
     """Build the error for lines that are quoted as a whole."""
     return SourceError(
-        f"{where}: whole lines are in quotes, so their fields are read as one cell; Excel saves a "
-        "file this way after opening it with the wrong separator; use the original file, or split "
-        f"the column at {separator!r} with Data > Text to Columns and save it again",
+        f"{where}: whole lines are in quotes, so their fields are read as one cell; Excel saves a"
+        " file this way after opening it with the wrong separator",
+        hint=f"use the original file, or split the column at {separator!r} with Data > Text to"
+        " Columns and save it again",
         code="QuotedLines",
     )

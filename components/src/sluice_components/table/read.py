@@ -198,8 +198,8 @@ def _read(
 def refuse_no_rows(file: TableFile) -> SourceError:
     """Return the error for a file that has only a header."""
     return SourceError(
-        f"{file.name}: the file has columns but no rows; export the data again, or set `path` to "
-        "another file",
+        f"{file.name}: the file has columns but no rows",
+        hint="export the data again, or set `path` to another file",
         code="NoRows",
     )
 
@@ -317,8 +317,9 @@ def format_mixed(file: TableFile, name: str, column: pa.ChunkedArray) -> pa.Chun
         return to_text(column)
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
         raise SourceError(
-            f"{file.name}: the column {name!r} has the type {column.type} here, but another type "
-            "in other files of the table; export all files with the same types",
+            f"{file.name}: the column {name!r} has the type {column.type} here, but another type"
+            " in other files of the table",
+            hint="export all files with the same types",
             code="TableSchemaMismatch",
         ) from None
 

@@ -151,8 +151,9 @@ def _iter_list(file: TableFile, stream: TextIO) -> Iterator[dict[str, Any]]:
             text, at = text[at:] + more, 0
     if text[at:].strip() != "]":
         raise SourceError(
-            f"{file.name}: record {count + 1} of the list is not a JSON object, or is megabytes "
-            "long; correct it, or wait until the file is completely written",
+            f"{file.name}: record {count + 1} of the list is not a JSON object, or is megabytes"
+            " long",
+            hint="correct it, or wait until the file is completely written",
             code="InvalidRecord",
         )
 
@@ -163,7 +164,8 @@ def _explain_text_errors(file: TableFile, encoding: str) -> Iterator[None]:
         yield
     except UnicodeDecodeError as error:
         raise SourceError(
-            f"{file.name}: the file is not valid {encoding}, or is truncated; correct `encoding`",
+            f"{file.name}: the file is not valid {encoding}, or is truncated",
+            hint="correct `encoding`",
             code="EncodingMismatch",
         ) from error
     except RecursionError:
@@ -172,8 +174,8 @@ def _explain_text_errors(file: TableFile, encoding: str) -> Iterator[None]:
 
 def _refuse_depth(source: str) -> SourceError:
     return SourceError(
-        f"{source}: objects are nested too deeply to become columns; write each row as one flat "
-        "object",
+        f"{source}: objects are nested too deeply to become columns",
+        hint="write each row as one flat object",
         code="NestingTooDeep",
     )
 
@@ -189,8 +191,8 @@ def _parse_text(file: TableFile, text: str) -> _Parsed:
         if has_lines:
             return _parse_lines(file, lines)  # reports the first invalid line
         raise SourceError(
-            f"{file.name}:{error.lineno}: invalid JSON: {error.msg}; correct the line; if it is "
-            "the last one, the file may be truncated",
+            f"{file.name}:{error.lineno}: invalid JSON: {error.msg}",
+            hint="correct the line; if it is the last one, the file may be truncated",
             code="InvalidJson",
         ) from error
     records = find_records(document)
@@ -359,8 +361,8 @@ def _parse_line(file: TableFile, number: int, line: str) -> dict[str, Any]:
         record = _parse_json(line)
     except json.JSONDecodeError as error:
         raise SourceError(
-            f"{file.name}:{number}: invalid JSON: {error.msg}; correct the line, or wait until "
-            "the file is completely written",
+            f"{file.name}:{number}: invalid JSON: {error.msg}",
+            hint="correct the line, or wait until the file is completely written",
             code="InvalidJson",
         ) from error
     if not isinstance(record, dict):

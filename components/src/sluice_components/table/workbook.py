@@ -39,8 +39,9 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
     if stated.header is not None:
         if len(stated.header) > len(texts[first]):
             raise SourceError(
-                f"{file.name}: `header` lists {len(stated.header)} columns, but the sheet has "
-                f"{len(texts[first])}; correct `header`",
+                f"{file.name}: `header` lists {len(stated.header)} columns, but the sheet has"
+                f" {len(texts[first])}",
+                hint="correct `header`",
                 code="HeaderMismatch",
             )
         names, has_header = list(stated.header), False

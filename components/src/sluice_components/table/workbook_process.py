@@ -75,9 +75,10 @@ class WorkbookProcess:
         subject = f"{self._file.name}: the sheet {name!r}"
         if status == "large":
             raise SourceError(
-                f"{subject} expands to {format_size(value)}, above the limit of "
-                f"{format_size(self._largest)}; delete stray cells and long repeated texts, or set "
-                f"`max_unpacked: {format_size(2 * value, space='')}` for this source",
+                f"{subject} expands to {format_size(value)}, above the limit of"
+                f" {format_size(self._largest)}",
+                hint="delete stray cells and long repeated texts, or set `max_unpacked:"
+                f" {format_size(2 * value, space='')}` for this source",
                 code="SizeLimitExceeded",
             )
         if status != "unreadable":
@@ -107,14 +108,15 @@ class WorkbookProcess:
         self._stop()
         if status == "password" or _ENCRYPTED in content:
             raise SourceError(
-                f"{self._file.name}: the workbook is password-protected; save it without a "
-                "password",
+                f"{self._file.name}: the workbook is password-protected",
+                hint="save it without a password",
                 code="PasswordProtected",
             )
         if status == "ended":
             raise self._refuse_effort(f"{self._file.name}: the workbook")
         raise SourceError(
-            f"{self._file.name}: the workbook is corrupt or truncated: {value}; save it again",
+            f"{self._file.name}: the workbook is corrupt or truncated: {value}",
+            hint="save it again",
             code="CorruptFile",
         )
 
@@ -143,9 +145,9 @@ class WorkbookProcess:
     def _refuse_effort(self, subject: str) -> SourceError:
         memory = _MEMORY_FACTOR * self._largest
         return SourceError(
-            f"{subject} needs more than {format_size(memory)} of memory, or too much time, for a "
-            f"file of {format_size(self._file.size)}; delete stray cells far outside the table and "
-            f"long repeated texts, or set `max_unpacked: {format_size(memory, space='')}` for this "
-            "source",
+            f"{subject} needs more than {format_size(memory)} of memory, or too much time, for a"
+            f" file of {format_size(self._file.size)}",
+            hint="delete stray cells far outside the table and long repeated texts, or set"
+            f" `max_unpacked: {format_size(memory, space='')}` for this source",
             code="SizeLimitExceeded",
         )

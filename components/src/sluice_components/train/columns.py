@@ -118,8 +118,8 @@ def _count_words(column: str, texts: list[str], pattern: str, limit: int) -> Voc
         found = TfidfVectorizer(max_features=limit, token_pattern=pattern).fit(texts)
     except ValueError as error:
         raise TrainingError(
-            f"the text feature {column!r} has no words of two or more letters in the "
-            "training data; remove it from `features.text`, or list it under `categorical`",
+            f"the text feature {column!r} has no words of two or more letters in the training data",
+            hint="remove it from `features.text`, or list it under `categorical`",
             code="EmptyVocabulary",
         ) from error
     return Vocabulary(column=column, pattern=pattern, size=len(found.vocabulary_))

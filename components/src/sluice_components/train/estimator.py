@@ -42,15 +42,16 @@ def _require_interface(made: Any, name: str) -> None:
     absent = [method for method in ("fit", "predict", "get_params") if not hasattr(made, method)]
     if absent:
         raise ProjectError(
-            f"estimator.class: {name} has no method `{absent[0]}`, so it is not a scikit-learn "
-            "estimator; choose one such as sklearn.linear_model.LogisticRegression",
+            f"estimator.class: {name} has no method `{absent[0]}`, so it is not a scikit-learn"
+            " estimator",
+            hint="choose one such as sklearn.linear_model.LogisticRegression",
             code="NotAnEstimator",
         )
     try:
         get_tags(made)
     except AttributeError as error:
         raise ProjectError(
-            f"estimator.class: {name} is incompatible with this version of scikit-learn "
-            f"({error}); install a newer version of its library",
+            f"estimator.class: {name} is incompatible with this version of scikit-learn ({error})",
+            hint="install a newer version of its library",
             code="IncompatibleEstimator",
         ) from error

@@ -33,7 +33,7 @@ def build_own_step(function: OwnFunction, inputs: pd.DataFrame) -> Any:
     try:
         _require_row_by_row(own.fit(inputs), inputs)
     except InvalidValueError as error:
-        raise TrainingError(f"features.function: {error}", code=error.code) from error
+        raise TrainingError.wrap(error, "features.function: ") from error
     except ValueError as error:
         raise TrainingError(f"features.function: {error}", code="FunctionFailed") from error
     return own
@@ -68,9 +68,9 @@ def _import_function(function: OwnFunction) -> Any:
     place = getattr(found, "__module__", ""), getattr(found, "__qualname__", "")
     if place != (name, function.function):
         raise TrainingError(
-            f"features.function: {function.file}: a decorator hides {function.function}, so a "
-            "model server could not find it; use functools.wraps in the decorator, or remove the "
-            "decorator",
+            f"features.function: {function.file}: a decorator hides {function.function}, so a"
+            " model server could not find it",
+            hint="use functools.wraps in the decorator, or remove the decorator",
             code="FunctionHiddenByDecorator",
         )
     return found

@@ -49,9 +49,9 @@ def choose_calibration_rows(
         if chosen.mean() <= LARGEST_SHARE:
             return chosen
     raise TrainingError(
-        f"too few training rows ({len(frame)}) for prediction intervals with a coverage of "
-        f"{coverage:.15g}: calibration needs {size}, and may use at most half of them; lower "
-        "`target.interval`, or set it to 0 to disable intervals",
+        f"too few training rows ({len(frame)}) for prediction intervals with a coverage of"
+        f" {coverage:.15g}: calibration needs {size}, and may use at most half of them",
+        hint="lower `target.interval`, or set it to 0 to disable intervals",
         code="TooFewRows",
     )
 
@@ -68,9 +68,9 @@ def calibrate(
         predicted = np.asarray(model.predict(inputs), dtype=np.float64).reshape(len(truth))
     except ValueError as error:
         raise TrainingError(
-            f"the model cannot predict the rows that calibrate its prediction intervals: {error}; "
-            "if they have unseen categories, set `features.unseen: ignore`, or disable intervals "
-            "with `target.interval: 0`",
+            f"the model cannot predict the rows that calibrate its prediction intervals: {error}",
+            hint="if they have unseen categories, set `features.unseen: ignore`, or disable"
+            " intervals with `target.interval: 0`",
             code="PredictionFailed",
         ) from error
     return PredictionInterval(

@@ -198,8 +198,9 @@ def drop_features(frame: pd.DataFrame, plan: Plain) -> tuple[Plain, Plain]:
     if not left.names:
         reasons = "; ".join(f"{one.column!r}: {one.reason}" for one in found.columns[:3])
         raise TrainingError(
-            f"features.select: no feature ({len(found.columns)} tested) helps to predict "
-            f"{target!r} ({reasons}); list other `features`, or remove `select`",
+            f"features.select: no feature ({len(found.columns)} tested) helps to predict"
+            f" {target!r} ({reasons})",
+            hint="list other `features`, or remove `select`",
             code="NoUsefulFeatures",
         )
     return {**plan, "features": as_parameter(left)}, {"selection": pack_report(found)}
@@ -209,8 +210,8 @@ def _require_columns(frame: pd.DataFrame, names: tuple[str, ...]) -> None:
     absent = [name for name in names if name not in frame.columns]
     if absent:
         raise SourceError(
-            f"the training data has no column {absent[0]!r}; add it to `schema` and to the "
-            "source, or remove it from `features`",
+            f"the training data has no column {absent[0]!r}",
+            hint="add it to `schema` and to the source, or remove it from `features`",
             code="UnknownColumn",
         )
 
@@ -218,21 +219,23 @@ def _require_columns(frame: pd.DataFrame, names: tuple[str, ...]) -> None:
 def _require_learnable_rows(frame: pd.DataFrame, features: Features, target: str) -> None:
     if frame.empty:
         raise TrainingError(
-            "there are no training rows; widen `window`, or check the quarantined rows",
+            "there are no training rows",
+            hint="widen `window`, or check the quarantined rows",
             code="NoRows",
         )
     for name in features.names:
         if frame[name].isna().all():
             raise TrainingError(
-                f"the feature {name!r} is missing in all {len(frame):,} training rows; remove it "
-                "from `features`, or correct the source",
+                f"the feature {name!r} is missing in all {len(frame):,} training rows",
+                hint="remove it from `features`, or correct the source",
                 code="EmptyFeature",
             )
     if frame[target].nunique() < 2:  # noqa: PLR2004 - training needs at least two values
         only = ", ".join(str(value) for value in frame[target].dropna().unique())
         raise TargetError(
-            f"the target {target!r} needs at least two distinct values, but the training data has "
-            f"only one ({only or 'no value'}); change `target` or `window`",
+            f"the target {target!r} needs at least two distinct values, but the training data has"
+            f" only one ({only or 'no value'})",
+            hint="change `target` or `window`",
             code="SingleClass",
         )
 

@@ -131,8 +131,8 @@ def _check_counts(counts: dict[str, int]) -> str:
     )
     if counts[name] < MIN_POSITIVES:
         raise TargetError(
-            f"{problem}, but choosing a threshold requires {MIN_POSITIVES}; add more such rows, or "
-            "set `threshold` to a number",
+            f"{problem}, but choosing a threshold requires {MIN_POSITIVES}",
+            hint="add more such rows, or set `threshold` to a number",
             code="TooFewPositives",
         )
     advice = "so the threshold is uncertain and rollouts of retrained models may pause"
@@ -142,8 +142,9 @@ def _check_counts(counts: dict[str, int]) -> str:
 def _require_both_classes(is_positive: Mask) -> None:
     if is_positive.all() or not is_positive.any():
         raise TargetError(
-            "no threshold can be validated, because all training rows of one class are in the same "
-            "period or group; add more data, or set `threshold` to a number",
+            "no threshold can be validated, because all training rows of one class are in the same"
+            " period or group",
+            hint="add more data, or set `threshold` to a number",
             code="TooFewPositives",
         )
 
@@ -179,8 +180,9 @@ def _score(model: Any, rows: pd.DataFrame, plan: ThresholdPlan) -> Scores:
         return np.asarray(model.predict_proba(select_inputs(rows, plan.features)), float)[:, place]
     except ValueError as error:
         raise TrainingError(
-            f"the model cannot predict the rows that validate its threshold: {error}; if they have "
-            "unseen categories, set `features.unseen: ignore`, or set `threshold` to a number",
+            f"the model cannot predict the rows that validate its threshold: {error}",
+            hint="if they have unseen categories, set `features.unseen: ignore`, or set"
+            " `threshold` to a number",
             code="PredictionFailed",
         ) from error
 

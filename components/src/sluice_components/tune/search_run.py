@@ -151,9 +151,9 @@ def _start_workers(cores: int) -> Iterator[Executor]:
             yield workers
     except BrokenProcessPool as error:
         raise TrainingError(
-            "a hyperparameter search process was killed, probably because it ran out of memory "
-            f"with {cores} parallel trials; run fewer with LOKY_MAX_CPU_COUNT=1, or with a lower "
-            "`cpu_limit` in a cluster",
+            "a hyperparameter search process was killed, probably because it ran out of memory"
+            f" with {cores} parallel trials",
+            hint="run fewer with LOKY_MAX_CPU_COUNT=1, or with a lower `cpu_limit` in a cluster",
             code="SearchProcessKilled",
         ) from error
 

@@ -170,8 +170,8 @@ def _score_fold(trials: Trials, estimator: Estimator, number: int) -> float:
     value = measure(trials.metric, _predict(model, frame[held], trials))
     if value is None:
         raise TrainingError(
-            f"{trials.metric} cannot be computed for {estimator.class_}; choose another metric "
-            "under `tune`",
+            f"{trials.metric} cannot be computed for {estimator.class_}",
+            hint="choose another metric under `tune`",
             code="UnsupportedMetric",
         )
     return -value if trials.metric in LESS_IS_BETTER else value
@@ -188,8 +188,8 @@ def _predict(model: Any, held: pd.DataFrame, trials: Trials) -> Any:
         return predict_holdout(model, inputs, texts, classes, trials.rule)
     except ValueError as error:
         raise TrainingError(
-            "the model cannot predict a validation fold; if the fold has unseen categories, set "
-            "`features.unseen: ignore`",
+            "the model cannot predict a validation fold",
+            hint="if the fold has unseen categories, set `features.unseen: ignore`",
             code="PredictionFailed",
         ) from error
 
@@ -213,8 +213,8 @@ def choose_folds(frame: pd.DataFrame, trials: Trials) -> Iterator[tuple[Mask, Ma
     for learned, held in parts(frame, trials):
         if not (learned.any() and held.any()):
             raise TrainingError(
-                f"too few training rows ({len(frame)}) for {trials.folds} folds; lower "
-                "`tune.folds`",
+                f"too few training rows ({len(frame)}) for {trials.folds} folds",
+                hint="lower `tune.folds`",
                 code="TooFewRows",
             )
         yield learned, held
@@ -240,7 +240,8 @@ def _draw_folds(frame: pd.DataFrame, trials: Trials) -> Iterator[tuple[Mask, Mas
         parts = list(drawn.split(first, frame[trials.target].to_numpy()[first]))
     except ValueError as error:
         raise TrainingError(
-            f"cannot split the training rows into folds: {error}; lower `tune.folds`",
+            f"cannot split the training rows into folds: {error}",
+            hint="lower `tune.folds`",
             code="InvalidFolds",
         ) from error
     for _, held in parts:

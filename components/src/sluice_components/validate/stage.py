@@ -100,9 +100,9 @@ def _require_usable(found: Findings, schema: Schema, where: str) -> None:
     if found.valid == 0:
         ((worst, rows),) = found.reasons.most_common(1)
         raise ContractError(
-            "no row matches the schema; the most frequent reason is "
-            f"`{worst}`{format_cell(found.examples[worst])}, in "
-            f"{format_count(rows, 'row')}; correct the data or the schema",
+            "no row matches the schema; the most frequent reason is"
+            f" `{worst}`{format_cell(found.examples[worst])}, in {format_count(rows, 'row')}",
+            hint="correct the data or the schema",
             code="NoValidRows",
         )
 

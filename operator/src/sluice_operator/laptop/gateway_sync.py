@@ -31,7 +31,8 @@ def read_token_file(path: Path) -> bytes | None:
         found = path.stat()
         if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_TOKEN_FILE_BYTES:
             raise SpecError(
-                f"{path} is not a regular file of at most 1 MiB; move it elsewhere",
+                f"{path} is not a regular file of at most 1 MiB",
+                hint="move it elsewhere",
                 code="InvalidTokenFile",
             )
         return path.read_bytes()
@@ -39,7 +40,9 @@ def read_token_file(path: Path) -> bytes | None:
         return None
     except OSError as error:
         raise SpecError(
-            f"cannot read {path}: {error.strerror}; check its permissions", code="UnreadableFile"
+            f"cannot read {path}: {error.strerror}",
+            hint="check its permissions",
+            code="UnreadableFile",
         ) from error
 
 

@@ -133,8 +133,8 @@ class Home:
             return None
         if not (re.fullmatch("[0-9]{1,4}", days) and 1 <= int(days) <= MAX_RETENTION_DAYS):
             raise SpecError(
-                f"{self.root / RETENTION}: expected a number of days; set it with `sluice ledger"
-                " retention DAYS`",
+                f"{self.root / RETENTION}: expected a number of days",
+                hint="set it with `sluice ledger retention DAYS`",
                 code="InvalidRetention",
             )
         return timedelta(days=int(days))
@@ -184,8 +184,8 @@ class Home:
             )
         if users := ", ".join(self._deployments_using(kind, name)):
             raise SpecError(
-                f"{kind} {name} is still used by {users}; remove it from their spec.gateTemplates,"
-                " or delete those deployments first",
+                f"{kind} {name} is still used by {users}",
+                hint="remove it from their spec.gateTemplates, or delete those deployments first",
                 code="TemplateInUse",
             )
         self.objects.delete(TEMPLATES[kind], namespace, name)

@@ -69,8 +69,8 @@ def _try_lock(file: TextIO) -> bool:
 def already_running_error(home: Home, pid: int | str) -> AlreadyRunningError:
     """Return the error for a second controller, including how to resolve it."""
     return AlreadyRunningError(
-        f"{home.root}: Sluice is already running (pid {pid or 'unknown'}); run `sluice down` first,"
-        " or choose another state directory with --home"
+        f"{home.root}: Sluice is already running (pid {pid or 'unknown'})",
+        hint="run `sluice down` first, or choose another state directory with --home",
     )
 
 

@@ -80,8 +80,8 @@ def _migrate_deployment(home: Home, path: Path) -> None:
         status = status_from_json(file.read_text())
     except ValueError as error:
         raise SpecError(
-            f"{file}: the file is corrupt ({type(error).__name__}); move it elsewhere to start"
-            f" {name} from scratch",
+            f"{file}: the file is corrupt ({type(error).__name__})",
+            hint=f"move it elsewhere to start {name} from scratch",
             code="CorruptFile",
         ) from error
     body = home.rollouts.find(name)

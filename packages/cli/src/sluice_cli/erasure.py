@@ -47,7 +47,8 @@ def run(erasure: Erasure, output: Output, *, is_confirmed: bool) -> None:
         _print_receipt(receipt, erasure.subjects, print_text)
     if names := ", ".join(one.name for one in receipt.stores if one.problem):
         raise SluiceError(
-            f"incomplete: {names}; fix the cause in the receipt, then run the command again",
+            f"incomplete: {names}",
+            hint="fix the cause in the receipt, then run the command again",
             code="ErasureIncomplete",
         )
 
@@ -65,8 +66,8 @@ def undo(erasure: Erasure, output: Output) -> None:
 def _confirm(erasure: Erasure) -> None:
     if not sys.stdin.isatty():
         raise InvalidInputError(
-            "an erasure cannot be reversed, and there is no terminal to confirm it; check it with"
-            " --dry-run, then pass --yes",
+            "an erasure cannot be reversed, and there is no terminal to confirm it",
+            hint="check it with --dry-run, then pass --yes",
             code="ConfirmationRequired",
         )
     planned = procedure.erase(replace(erasure, dry_run=True))

@@ -22,8 +22,8 @@ def parse_spec(fields: Mapping[str, Any], digest: str) -> ViewSpec:
         spec = None
     if spec is None or spec.digest != digest:
         raise FeatureError(
-            f"view {fields.get('name')!r}: this version of Sluice does not support its definition;"
-            " use the version that trained the model, or train it again",
+            f"view {fields.get('name')!r}: this version of Sluice does not support its definition",
+            hint="use the version that trained the model, or train it again",
             code="UnsupportedView",
         )
     return spec

@@ -226,7 +226,7 @@ class KubernetesClient:
             return self._apply(request, {**body, "metadata": metadata})
         except ConflictError as error:
             raise AlreadyExistsError(
-                f"{request}: the object already exists; read it and replace it instead"
+                f"{request}: the object already exists", hint="read it and replace it instead"
             ) from error
 
     def apply(self, kind: Kind, body: Object) -> Object:
@@ -307,8 +307,9 @@ class KubernetesClient:
             raise self._refusal(request, response) from error
         except (OSError, WebSocketException) as error:
             raise UnavailableError(
-                f"{request}: no response from {self.host} ({error}); check that the API server is"
-                " reachable, and that any proxy in between allows WebSockets",
+                f"{request}: no response from {self.host} ({error})",
+                hint="check that the API server is reachable, and that any proxy in between allows"
+                " WebSockets",
                 code="ConnectionFailed",
             ) from error
 
@@ -555,8 +556,8 @@ def _parse_json(request: RequestInfo, data: bytes) -> Any:
     except ValueError as error:
         beginning = data[:80].decode(errors="replace")
         raise UnavailableError(
-            f"{request}: the response is not JSON: {beginning!r}; check the API server's address"
-            " and port",
+            f"{request}: the response is not JSON: {beginning!r}",
+            hint="check the API server's address and port",
             code="InvalidResponse",
         ) from error
 

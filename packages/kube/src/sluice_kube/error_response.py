@@ -126,8 +126,8 @@ def _not_found(response: ErrorResponse) -> ClusterError:
         )
         return NotFoundError(f"{request}: {response.message}{remedy}")
     return KindNotInstalledError(
-        f"{request}: the API server does not serve {request.resource} in version {kind.version};"
-        f" install the {kind.kind} CRD, or a release of it that serves {kind.version}"
+        f"{request}: the API server does not serve {request.resource} in version {kind.version}",
+        hint=f"install the {kind.kind} CRD, or a release of it that serves {kind.version}",
     )
 
 
@@ -146,8 +146,8 @@ def _conflict(response: ErrorResponse) -> ClusterError:
 
 def _unauthorized(response: ErrorResponse) -> ClusterError:
     return ForbiddenError(
-        f"{response.request}: authentication failed ({response.message}); renew the ServiceAccount"
-        " token or the credentials in the kubeconfig",
+        f"{response.request}: authentication failed ({response.message})",
+        hint="renew the ServiceAccount token or the credentials in the kubeconfig",
         code="Unauthorized",
     )
 

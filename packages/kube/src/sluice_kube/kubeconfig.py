@@ -62,8 +62,8 @@ def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeco
     name = context or next(filter(None, current), "")
     if not name:
         raise KubeconfigError(
-            "the kubeconfig has no current context; select one with `kubectl config use-context"
-            " NAME`",
+            "the kubeconfig has no current context",
+            hint="select one with `kubectl config use-context NAME`",
             code="NoCurrentContext",
         )
     _, chosen = _find(documents, "context", name)

@@ -67,7 +67,8 @@ class Login(Configuration):  # type: ignore[misc]  # the library has no types
         if renewed.host != self.host:
             raise LoginError(
                 f"cannot renew the credentials for {self.host}: context {self.context} now points"
-                f" to {renewed.host}; restart to use that cluster",
+                f" to {renewed.host}",
+                hint="restart to use that cluster",
                 code="ClusterChanged",
             )
         return renewed
@@ -108,8 +109,9 @@ def find_pod_server(account: Path) -> Configuration:
     host, port = (os.environ.get(f"KUBERNETES_SERVICE_{part}") for part in ("HOST", "PORT"))
     if not (host and port and (account / "ca.crt").is_file()):
         raise LoginError(
-            "cannot find the API server; run in a Pod, which has KUBERNETES_SERVICE_HOST and"
-            f" KUBERNETES_SERVICE_PORT, and mount the cluster's CA at {account / 'ca.crt'}",
+            "cannot find the API server",
+            hint="run in a Pod, which has KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT, and"
+            f" mount the cluster's CA at {account / 'ca.crt'}",
             code="CredentialsUnavailable",
         )
     configuration = Configuration()
@@ -159,7 +161,8 @@ def _add_missing(configuration: Login, known: Kubeconfig) -> None:
     configuration.context, configuration.impersonation = known.context, known.impersonation
     if known.command and not (configuration.api_key or configuration.cert_file):
         raise KubeconfigError(
-            f"the credential plugin `{known.command}` failed; run it manually to see why",
+            f"the credential plugin `{known.command}` failed",
+            hint="run it manually to see why",
             code="CredentialPluginFailed",
         )
     configuration.ssl_ca_cert = configuration.ssl_ca_cert or ssl.get_default_verify_paths().cafile

@@ -91,7 +91,8 @@ class PortForward:
         if isinstance(number, str):
             raise ClusterError(
                 f"{self._name} targets the port {number}, but Pod {name_of(pod)} has no port with"
-                " this name; correct the Service's targetPort",
+                " this name",
+                hint="correct the Service's targetPort",
                 code="ServicePortNotFound",
             )
         websocket = self._api.open_tunnel(namespace_of(pod), name_of(pod), str(number))
@@ -102,8 +103,8 @@ class PortForward:
         labels = self._service["spec"].get("selector")
         if not labels:
             raise ClusterError(
-                f"{self._name} selects no Pods, so its port cannot be forwarded; specify the URL of"
-                " the server behind it instead",
+                f"{self._name} selects no Pods, so its port cannot be forwarded",
+                hint="specify the URL of the server behind it instead",
                 code="ServiceWithoutSelector",
             )
         selector = ",".join(f"{key}={value}" for key, value in labels.items())

@@ -27,8 +27,9 @@ def find_proxy(server: str, proxy_url: str = "") -> str:
     if proxy_url:
         if not proxy_url.startswith(_KNOWN):
             raise KubeconfigError(
-                f"proxy-url {proxy_url}: only http:// and https:// proxies are supported; use one,"
-                " or run `kubectl proxy` and use a context with its address as the server",
+                f"proxy-url {proxy_url}: only http:// and https:// proxies are supported",
+                hint="use one, or run `kubectl proxy` and use a context with its address as the"
+                " server",
                 code="UnsupportedProxy",
             )
         return proxy_url

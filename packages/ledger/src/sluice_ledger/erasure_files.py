@@ -50,8 +50,8 @@ def parse_changes(files: Iterable[tuple[str, bytes]]) -> ErasureList:
             change = _Change.model_validate_json(content)
         except ValueError:
             raise LedgerError(
-                f"{name} is not a valid part of the erasure list; restore the file, or delete it"
-                " and erase its subjects again",
+                f"{name} is not a valid part of the erasure list",
+                hint="restore the file, or delete it and erase its subjects again",
                 code="ErasureListDamaged",
             ) from None
         for key, own in change.erased.to_list().digests.items():
@@ -77,6 +77,7 @@ def read_folder(folder: Path) -> ErasureList:
         return ErasureList()
     except OSError as error:
         raise LedgerError(
-            f"cannot read the erasure list in {folder}: {error.strerror}; check its permissions",
+            f"cannot read the erasure list in {folder}: {error.strerror}",
+            hint="check its permissions",
             code="ErasureListDamaged",
         ) from error

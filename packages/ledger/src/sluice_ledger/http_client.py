@@ -404,8 +404,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
 
     def _outdated_error(self, lack: str) -> OutdatedServiceError:
         return OutdatedServiceError(
-            f"{self._url}: the ledger service is older than this client and {lack}; upgrade the"
-            " service, then try again"
+            f"{self._url}: the ledger service is older than this client and {lack}",
+            hint="upgrade the service, then try again",
         )
 
     def _get(
@@ -480,7 +480,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         except ValidationError as error:
             raise StoreError(
                 f"{self._url}{self._via}: the response is not from a Sluice ledger"
-                f" ({response.status_code}, {response.text[:80]!r}); check the URL",
+                f" ({response.status_code}, {response.text[:80]!r})",
+                hint="check the URL",
                 code="InvalidResponse",
             ) from error
 
@@ -571,7 +572,7 @@ def _read_token(path: Path) -> str:
         return path.read_text(encoding="utf-8").strip()
     except OSError as error:
         raise StoreError(
-            f"{path}: cannot read the ledger token: {error.strerror}; set {TOKEN_FILE_VARIABLE} to"
-            " a readable file",
+            f"{path}: cannot read the ledger token: {error.strerror}",
+            hint=f"set {TOKEN_FILE_VARIABLE} to a readable file",
             code="TokenFileUnreadable",
         ) from error

@@ -339,8 +339,8 @@ class Spool:
     def _spool_error(self, verb: str, error: OSError) -> SpoolError:
         return SpoolError(
             f"{self._folder}: cannot {verb}: {error.strerror or error}"
-            f" ({_free_bytes(self._folder)} bytes free); existing records are intact; free up disk"
-            " space or use another spool directory",
+            f" ({_free_bytes(self._folder)} bytes free); existing records are intact",
+            hint="free up disk space or use another spool directory",
             code="SpoolFailed",
         )
 

@@ -127,8 +127,8 @@ def read_list(execute: Execute, secrets: Sequence[str]) -> ErasureList:
         digests[fingerprint].add(digest)
     if lost := sorted(digests.keys() & keys.lost):
         raise LedgerError(
-            f"cannot read the erasure list without the subject key {lost[0]}; add its secret to"
-            " SLUICE_LEDGER_SUBJECT_KEYS",
+            f"cannot read the erasure list without the subject key {lost[0]}",
+            hint="add its secret to SLUICE_LEDGER_SUBJECT_KEYS",
             code="SubjectKeyMissing",
         )
     return ErasureList(

@@ -78,7 +78,7 @@ def _open_postgres(url: str) -> Ledger:
 
 def _missing_extra(extra: str, missing: ModuleNotFoundError) -> LedgerError:
     return LedgerError(
-        f"this ledger URL requires the package {missing.name}, which is not installed; reinstall"
-        f" sluice-ledger from Sluice's repository with the extra `{extra}`",
+        f"this ledger URL requires the package {missing.name}, which is not installed",
+        hint=f"reinstall sluice-ledger from Sluice's repository with the extra `{extra}`",
         code="MissingLibrary",
     )

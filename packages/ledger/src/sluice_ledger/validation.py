@@ -340,8 +340,9 @@ def check_namespace(namespace: str) -> None:
     """
     if not re.fullmatch(NAMESPACE_PATTERN, namespace):
         raise LedgerError(
-            f"invalid ledger namespace {namespace!r}; use the name of a Kubernetes namespace: at"
-            " most 63 lowercase letters, digits and hyphens",
+            f"invalid ledger namespace {namespace!r}",
+            hint="use the name of a Kubernetes namespace: at most 63 lowercase letters, digits and"
+            " hyphens",
             code="InvalidNamespace",
         )
 

@@ -36,7 +36,8 @@ class AnswerProfile(BaseModel):
         if confidence is not None and len(confidence) != len(predictions):
             raise ProfileError(
                 f"The numbers of predictions ({len(predictions)}) and confidences"
-                f" ({len(confidence)}) differ; pass one confidence per prediction",
+                f" ({len(confidence)}) differ",
+                hint="pass one confidence per prediction",
                 code="LengthMismatch",
             )
         return cls(
@@ -61,7 +62,8 @@ class AnswerProfile(BaseModel):
         """
         if (self.confidence is None) != (other.confidence is None):
             raise ProfileError(
-                "Only one profile has confidences; merge profiles of the same model",
+                "Only one profile has confidences",
+                hint="merge profiles of the same model",
                 code="IncompatibleProfiles",
             )
         confidence = None

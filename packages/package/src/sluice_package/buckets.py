@@ -142,8 +142,8 @@ def build_counts(precision: int, buckets: dict[int, int]) -> BucketCounts:
     """
     if not MIN_PRECISION <= precision <= MAX_PRECISION:
         raise ProfileError(
-            f"Precision {precision} is not between {MIN_PRECISION} and {MAX_PRECISION}; profile the"
-            " data again",
+            f"Precision {precision} is not between {MIN_PRECISION} and {MAX_PRECISION}",
+            hint="profile the data again",
             code="InvalidPrecision",
         )
     keys = np.array(sorted(buckets), dtype=np.int64)

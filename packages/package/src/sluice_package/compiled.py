@@ -116,6 +116,6 @@ def read_compilation(package: ModelPackage) -> Compilation | None:
         return Compilation.model_validate_json(package.read(COMPILED))
     except ValidationError as error:
         raise UnsupportedFormatError(
-            f"{package.folder}: this version of Sluice cannot read {COMPILED}; use the version "
-            "that made the package"
+            f"{package.folder}: this version of Sluice cannot read {COMPILED}",
+            hint="use the version that made the package",
         ) from error

@@ -54,8 +54,8 @@ class Contract(BaseModel):
     def _target_is_no_input(self) -> Self:
         if any(column.name == self.target for column in self.input.columns):
             raise ContractError(
-                f"target {self.target!r} is also an input column, which leaks it to the model;"
-                " remove it from the inputs",
+                f"target {self.target!r} is also an input column, which leaks it to the model",
+                hint="remove it from the inputs",
                 code="TargetAmongInputs",
             )
         return self
@@ -64,7 +64,8 @@ class Contract(BaseModel):
     def _interval_is_around_a_number(self) -> Self:
         if self.classes and self.interval is not None:
             raise ContractError(
-                "a classifier cannot have a prediction interval; remove `interval` or `classes`",
+                "a classifier cannot have a prediction interval",
+                hint="remove `interval` or `classes`",
                 code="IntervalWithClasses",
             )
         return self

@@ -84,9 +84,9 @@ def _check_format(path: Path, document: dict[str, object]) -> None:
     found = document.get("format")
     if isinstance(found, int) and found not in {FORMAT_VERSION, VIEWS_FORMAT_VERSION}:
         raise UnsupportedFormatError(
-            f"{path}: the package has format {found}, but this version of Sluice reads "
-            f"{FORMAT_VERSION} and {VIEWS_FORMAT_VERSION}; package the model again with this "
-            "version, or use the version that wrote it"
+            f"{path}: the package has format {found}, but this version of Sluice reads"
+            f" {FORMAT_VERSION} and {VIEWS_FORMAT_VERSION}",
+            hint="package the model again with this version, or use the version that wrote it",
         )
 
 

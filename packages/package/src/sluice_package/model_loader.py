@@ -53,8 +53,9 @@ def _unpickle(package: ModelPackage) -> Any:
         library = _escape_line(str(error.name)).partition(".")[0]
         raise UnusableModelError(
             f"{package.folder}: {path} cannot be unpickled: the library {library} is not installed"
-            " on this server; install the version in the package's requirements.txt, or train"
-            " without it and without custom modules",
+            " on this server",
+            hint="install the version in the package's requirements.txt, or train without it and"
+            " without custom modules",
             code="MissingLibrary",
         ) from error
     except (Exception, SystemExit) as error:
@@ -74,8 +75,8 @@ def _load_imported(package: ModelPackage) -> Any:
         library = _escape_line(str(error.name)).partition(".")[0]
         raise UnusableModelError(
             f"{package.folder}: the model needs the module {library}, which is not installed on"
-            " this server; install it, or log your own modules with the model as MLflow's"
-            " `code_paths`",
+            " this server",
+            hint="install it, or log your own modules with the model as MLflow's `code_paths`",
             code="MissingLibrary",
         ) from error
     except (Exception, SystemExit) as error:

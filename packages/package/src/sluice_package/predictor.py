@@ -60,8 +60,8 @@ class BasePredictor(ABC):
         """Take the model's own class labels as `classes`, or None for a regression."""
         if contract.threshold is not None and not has_probability:
             raise UnusableModelError(
-                "the contract has a threshold, but the model has no probabilities; package it "
-                "without `threshold`",
+                "the contract has a threshold, but the model has no probabilities",
+                hint="package it without `threshold`",
                 code="NoProbabilities",
             )
         self._interval = contract.interval
@@ -129,7 +129,7 @@ class CompiledPredictor(BasePredictor):
         try:
             outputs = self._model.predict_outputs(columns, self._rule, self._class_texts)
         except SessionError as error:
-            raise NoAnswerError(str(error), code=error.code) from error
+            raise NoAnswerError.wrap(error) from error
         if self._classes is None:
             return self._add_interval(outputs.prediction)
         predictions, confidences = self._model.decode(outputs)
@@ -281,7 +281,8 @@ def _find_final_estimator(model: Any) -> Any:
 def _check_classes(model: Any, contract: Contract) -> NDArray[Any] | None:
     if not hasattr(model, "predict"):
         raise UnusableModelError(
-            f"the model is a {type(model).__name__}, which cannot predict; package an estimator",
+            f"the model is a {type(model).__name__}, which cannot predict",
+            hint="package an estimator",
             code="NotAnEstimator",
         )
     if not contract.classes:
@@ -290,7 +291,8 @@ def _check_classes(model: Any, contract: Contract) -> NDArray[Any] | None:
     if _format_classes(classes.tolist()) != contract.classes:
         raise UnusableModelError(
             f"the model has the classes {_format_classes(classes.tolist())}, but its contract"
-            f" lists {contract.classes}; package the model with its own contract",
+            f" lists {contract.classes}",
+            hint="package the model with its own contract",
             code="ClassMismatch",
         )
     return classes

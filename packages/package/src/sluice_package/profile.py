@@ -41,8 +41,8 @@ class Profile(BaseModel):
         if self.columns.keys() != other.columns.keys():
             odd = sorted(self.columns.keys() ^ other.columns.keys())
             raise ProfileError(
-                f"Column {odd[0]} is in only one of the profiles; merge profiles with the same"
-                " columns",
+                f"Column {odd[0]} is in only one of the profiles",
+                hint="merge profiles with the same columns",
                 code="IncompatibleProfiles",
             )
         both = {
@@ -57,7 +57,8 @@ def _merge_answers(left: AnswerProfile | None, right: AnswerProfile | None) -> A
         return left.merge(right)
     if left is not right:
         raise ProfileError(
-            "Only one of the profiles includes predictions; merge profiles of the same kind",
+            "Only one of the profiles includes predictions",
+            hint="merge profiles of the same kind",
             code="IncompatibleProfiles",
         )
     return None

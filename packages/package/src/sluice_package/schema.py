@@ -44,8 +44,8 @@ class Column(BaseModel):
     def _bounds_are_in_order(self) -> Self:
         if self.minimum is not None and self.maximum is not None and self.minimum > self.maximum:
             raise ContractError(
-                f"column {self.name!r}: minimum {self.minimum} is above maximum {self.maximum};"
-                " swap them",
+                f"column {self.name!r}: minimum {self.minimum} is above maximum {self.maximum}",
+                hint="swap them",
                 code="InvalidRange",
             )
         return self
@@ -64,7 +64,8 @@ class Schema(BaseModel):
         twice = [name for name in names if names.count(name) > 1]
         if twice:
             raise ContractError(
-                f"column {twice[0]!r} is listed more than once; remove the duplicate",
+                f"column {twice[0]!r} is listed more than once",
+                hint="remove the duplicate",
                 code="DuplicateColumn",
             )
         return self

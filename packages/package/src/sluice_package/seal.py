@@ -73,8 +73,9 @@ def _require_complete_profile(contract: Contract, profile: Profile) -> None:
     lacking = [c.name for c in contract.profiled.columns if c.name not in profile.columns]
     if lacking:
         raise SealError(
-            f"The profile lacks {', '.join(lacking)}; profile the training data with "
-            "`profile_frame(frame, contract.profiled)`, which covers every input and the output",
+            f"The profile lacks {', '.join(lacking)}",
+            hint="profile the training data with `profile_frame(frame, contract.profiled)`, which"
+            " covers every input and the output",
             code="IncompleteProfile",
         )
 
@@ -84,7 +85,7 @@ def _to_json_bytes(path: str, document: object) -> bytes:
         return canonical_json(document) + b"\n"
     except (TypeError, ValueError) as error:
         raise SealError(
-            f"{path}: {error}; use plain JSON values, without NaN", code="InvalidJson"
+            f"{path}: {error}", hint="use plain JSON values, without NaN", code="InvalidJson"
         ) from error
 
 
@@ -93,8 +94,8 @@ def _write_manifest(root: Path) -> str:
     links = [path for path in paths if (root / path).is_symlink()]
     if links:
         raise SealError(
-            f"{root / links[0]}: a package cannot contain symbolic links; replace the link with"
-            " the file itself",
+            f"{root / links[0]}: a package cannot contain symbolic links",
+            hint="replace the link with the file itself",
             code="SymbolicLink",
         )
     manifest = manifest_of({path: sha256_of_file(root / path) for path in paths})

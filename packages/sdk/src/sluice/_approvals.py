@@ -97,8 +97,9 @@ class Approvals(ClientBase):
 
         if not isinstance(request, ApprovalRequest):
             raise InvalidInputError(
-                f"`request` is a {type(request).__name__}; pass the result of"
-                " `client.approval_request(name)`, so that you decide about what you have seen",
+                f"`request` is a {type(request).__name__}",
+                hint="pass the result of `client.approval_request(name)`, so that you decide about"
+                " what you have seen",
                 code="InvalidType",
             )
         require_text(options["reason"], "reason")

@@ -61,8 +61,8 @@ class AuditQuestions(ClientBase):
 
         if not isinstance(cast("object", request_id), str):
             raise InvalidInputError(
-                f"`request_id` must be one ID, not a {type(request_id).__name__}; select one row,"
-                " such as `result.request_id.iloc[0]`",
+                f"`request_id` must be one ID, not a {type(request_id).__name__}",
+                hint="select one row, such as `result.request_id.iloc[0]`",
                 code="InvalidValue",
             )
         return trace_request(self._find_audit_source(), request_id, deployment)

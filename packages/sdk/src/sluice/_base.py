@@ -27,13 +27,14 @@ class ClientBase:
         selecting = [name for name, value in cluster.items() if value is not None]
         if empty := [name for name in selecting if not cluster[name]]:
             raise InvalidInputError(
-                f"`{empty[0]}` is empty, so it selects no cluster; specify a value, or omit it",
+                f"`{empty[0]}` is empty, so it selects no cluster",
+                hint="specify a value, or omit it",
                 code="EmptyArgument",
             )
         if selecting and home is not None:
             raise InvalidInputError(
-                f"`home` does not apply to the cluster that `{selecting[0]}` selects; omit one of"
-                " them",
+                f"`home` does not apply to the cluster that `{selecting[0]}` selects",
+                hint="omit one of them",
                 code="ConflictingArguments",
             )
         self._workspace = make_absolute(workspace or DEFAULT_WORKSPACE)

@@ -58,8 +58,8 @@ class BatchResult:
         """The kept columns and the predictions of a batch that has no `output`."""
         if self._predictions is None:
             raise InvalidInputError(
-                f"the predictions were written to {self.output}; read them from there, or omit"
-                " `output`",
+                f"the predictions were written to {self.output}",
+                hint="read them from there, or omit `output`",
                 code="PredictionsNotKept",
             )
         return self._predictions
@@ -116,7 +116,8 @@ def build_result(outcome: "BatchOutcome", predictions: "pd.DataFrame | None" = N
     warn_all(report.warnings, ARGUMENTS)
     if predictions is not None and rejected == report.rows:
         raise InvalidInputError(
-            f"every row was rejected ({next(iter(report.reasons))}); correct `data`",
+            f"every row was rejected ({next(iter(report.reasons))})",
+            hint="correct `data`",
             code="AllRowsRejected",
         )
     report.require_success()

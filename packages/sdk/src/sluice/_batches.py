@@ -166,8 +166,8 @@ class Batches(Models):
 
         if isinstance(model, ModelVersion) and model.workspace:
             raise InvalidInputError(
-                f"{model} is in a local workspace, which a cluster cannot read; deploy it to the"
-                " cluster, and pass the name of the deployment",
+                f"{model} is in a local workspace, which a cluster cannot read",
+                hint="deploy it to the cluster, and pass the name of the deployment",
                 code="LocalModelInCluster",
             )
         located = replace(self._locate_model(model), place=self._target)

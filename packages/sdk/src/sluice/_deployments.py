@@ -77,14 +77,14 @@ class Deployments(ClientBase):
 
         if not isinstance(model, ModelVersion | str):
             raise InvalidInputError(
-                f"`model` is a {type(model).__name__}; pass a ModelVersion, such as `run.model`, or"
-                " a URI, such as models:/churn/3",
+                f"`model` is a {type(model).__name__}",
+                hint="pass a ModelVersion, such as `run.model`, or a URI, such as models:/churn/3",
                 code="InvalidType",
             )
         if not isinstance(policy, Mapping | None):
             raise InvalidInputError(
-                f"`policy` is a {type(policy).__name__}; pass a dict with fields of the spec, or"
-                " use `apply()` for a file",
+                f"`policy` is a {type(policy).__name__}",
+                hint="pass a dict with fields of the spec, or use `apply()` for a file",
                 code="InvalidType",
             )
         name = "" if name is None else require_text(name, "name")
@@ -260,7 +260,8 @@ class Deployments(ClientBase):
         for name, value in {"port": port, "metrics_port": metrics_port}.items():
             if value is not None and not (type(value) is int and 0 < value < 2**16):
                 raise InvalidInputError(
-                    f"`{name}` is {value!r}; pass a number from 1 to 65535, or omit it",
+                    f"`{name}` is {value!r}",
+                    hint="pass a number from 1 to 65535, or omit it",
                     code="InvalidValue",
                 )
         home, workspace = self._target.home, self._workspace
@@ -291,8 +292,7 @@ def _parse_host(host: str) -> str:
         return str(ip_address("127.0.0.1" if host == "localhost" else host))
     except ValueError:
         raise InvalidInputError(
-            f"`host` is {host!r}; pass an IP address of this machine",
-            code="InvalidValue",
+            f"`host` is {host!r}", hint="pass an IP address of this machine", code="InvalidValue"
         ) from None
 
 

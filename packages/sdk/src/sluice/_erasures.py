@@ -97,7 +97,9 @@ def _parse(subjects: Any) -> list[str]:
 
     is_single = isinstance(subjects, str | bytes) or not isinstance(subjects, Iterable)
     if hasattr(subjects, "columns"):
-        raise InvalidInputError("`subjects` is a table; pass one column", code="InvalidSubject")
+        raise InvalidInputError(
+            "`subjects` is a table", hint="pass one column", code="InvalidSubject"
+        )
     return parse_subjects([subjects] if is_single else subjects)
 
 

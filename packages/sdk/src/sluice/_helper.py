@@ -78,7 +78,8 @@ class Helper:
             self.stop()
             raise SluiceError(
                 f"the helper process for training exited with status {self._process.returncode}"
-                f" ({last or 'it may have run out of memory'}); try again",
+                f" ({last or 'it may have run out of memory'})",
+                hint="try again",
                 code="HelperExited",
             ) from None
         except BaseException:

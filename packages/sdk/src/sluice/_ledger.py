@@ -198,8 +198,8 @@ def blame_file() -> Iterator[None]:
 def _locate(path: PathLike) -> str:
     if not isinstance(path, str) and not hasattr(path, "__fspath__"):
         raise InvalidInputError(
-            f"`path` must be a path or a URL, not {type(path).__name__}; pass the columns of a"
-            " table to `label` or `event` instead",
+            f"`path` must be a path or a URL, not {type(path).__name__}",
+            hint="pass the columns of a table to `label` or `event` instead",
             code="InvalidValue",
         )
     return fspath(path) if "://" in fspath(path) else str(make_absolute(path))

@@ -81,7 +81,7 @@ class Model:
 
         if errors not in {"raise", "report"}:
             raise InvalidInputError(
-                f"`errors` is {errors!r}; pass 'raise' or 'report'", code="InvalidValue"
+                f"`errors` is {errors!r}", hint="pass 'raise' or 'report'", code="InvalidValue"
             )
         with use_arguments(_ARGUMENTS):
             frame = to_frame(table, "table")
@@ -129,7 +129,8 @@ class ModelImport:
         """The registered version, which `Client.deploy` accepts."""
         if self._version is None:
             raise InvalidInputError(
-                "the model is not registered; import it again with `name`, or use `.folder`",
+                "the model is not registered",
+                hint="import it again with `name`, or use `.folder`",
                 code="NotRegistered",
             )
         return self._version

@@ -144,7 +144,8 @@ class Models(ClientBase):
 
         if register_in and self._target.is_cluster:
             raise InvalidInputError(
-                "`register_in` does not apply to a cluster; omit it, or use a local client",
+                "`register_in` does not apply to a cluster",
+                hint="omit it, or use a local client",
                 code="ConflictingArguments",
             )
         shown: dict[str, str] = {}
@@ -304,7 +305,7 @@ class Models(ClientBase):
         folders = [*map(make_absolute, given)]
         if missing := [folder for folder in folders if not folder.is_dir()]:
             raise InvalidInputError(
-                f"{missing[0]}: not a folder; correct `copies`", code="InvalidValue"
+                f"{missing[0]}: not a folder", hint="correct `copies`", code="InvalidValue"
             )
         with use_arguments(_ARGUMENTS | {"--from": "copies"}):
             located = self._locate_model(model)
@@ -398,14 +399,16 @@ def _write_estimator(estimator: object) -> Iterator[Path]:
     kind = type(estimator).__name__
     if isinstance(estimator, type) or not callable(getattr(estimator, "predict", None)):
         raise InvalidInputError(
-            f"`model` is of type {kind}; pass an estimator that has `predict`, a path or a URI",
+            f"`model` is of type {kind}",
+            hint="pass an estimator that has `predict`, a path or a URI",
             code="InvalidType",
         )
     try:
         content = cloudpickle.dumps(estimator)
     except Exception as error:  # noqa: BLE001 - an object's own code may raise anything
         raise InvalidInputError(
-            f"{kind} cannot be pickled: {error}; remove that attribute, or pass a saved model",
+            f"{kind} cannot be pickled: {error}",
+            hint="remove that attribute, or pass a saved model",
             code="ModelNotPicklable",
         ) from None
     with TemporaryDirectory(prefix="sluice-model-") as folder:

@@ -301,8 +301,8 @@ class Retraining:
         if is_down(target):
             raise UnavailableError(retraining.explain_stop(target, run), code="NotRunning")
         raise WaitTimeoutError(
-            f"{self.name}: timed out in the state {run.outcome}, but the run continues; call"
-            " `wait()` again, or pass a longer `timeout`"
+            f"{self.name}: timed out in the state {run.outcome}, but the run continues",
+            hint="call `wait()` again, or pass a longer `timeout`",
         )
 
     def _require_success(self) -> Self:

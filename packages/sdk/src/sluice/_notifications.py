@@ -27,7 +27,8 @@ class Notifications(ClientBase):
 
         if file is None and self._target.is_cluster:
             raise InvalidInputError(
-                "only the operator can read the receivers of a cluster; pass a copy as `file`",
+                "only the operator can read the receivers of a cluster",
+                hint="pass a copy as `file`",
                 code="NoReceivers",
             )
         path = None if file is None else make_absolute(file)

@@ -362,7 +362,8 @@ class Operations(ClientBase):
     def _require_cluster(self, reason: str) -> None:
         if not self._target.is_cluster:
             raise InvalidInputError(
-                f'{reason}, but this client uses local mode; use Client(namespace="sluice")',
+                f"{reason}, but this client uses local mode",
+                hint='use Client(namespace="sluice")',
                 code="ConflictingArguments",
             )
 
@@ -410,4 +411,6 @@ def _to_count(value: object, argument: str, least: int) -> int:
 
 
 def _reject(value: object, argument: str, expected: str) -> InvalidInputError:
-    return InvalidInputError(f"`{argument}` is {value!r}; pass {expected}", code="InvalidValue")
+    return InvalidInputError(
+        f"`{argument}` is {value!r}", hint=f"pass {expected}", code="InvalidValue"
+    )

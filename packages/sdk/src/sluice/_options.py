@@ -18,7 +18,7 @@ def require_text(value: object, argument: str) -> str:
     if not (isinstance(value, str) and value.strip()):
         found = "empty" if isinstance(value, str) else f"of type {type(value).__name__}"
         raise InvalidInputError(
-            f"`{argument}` is {found}; pass a non-empty string", code="InvalidValue"
+            f"`{argument}` is {found}", hint="pass a non-empty string", code="InvalidValue"
         )
     return value
 
@@ -35,7 +35,7 @@ def to_location(value: object, argument: str) -> str:
     if not (isinstance(value, str) and value):
         found = "empty" if isinstance(value, str) else f"of type {type(value).__name__}"
         raise InvalidInputError(
-            f"`{argument}` is {found}; pass a path or a URI", code="InvalidValue"
+            f"`{argument}` is {found}", hint="pass a path or a URI", code="InvalidValue"
         )
     return os.path.expanduser(value)  # noqa: PTH111 - a Path would change a URL
 

@@ -186,8 +186,8 @@ class Rollout:
             attempt = find_attempt(body, self._model) if self._model else latest
             if not attempt:
                 raise NotFoundError(
-                    f"{self.name}: the deployment's history has no attempt of this model; if it was"
-                    " just deployed, call `wait()` first",
+                    f"{self.name}: the deployment's history has no attempt of this model",
+                    hint="if it was just deployed, call `wait()` first",
                     code="AttemptNotFound",
                 )
         wait_for_record(self._target, body, _require_attempt(attempt))
@@ -228,7 +228,8 @@ def explain_record(
 def _require_attempt(attempt: object) -> int:
     if not isinstance(attempt, int) or attempt < 1:
         raise InvalidInputError(
-            f"`attempt` is {attempt!r}; pass a number from `history()`, or omit it",
+            f"`attempt` is {attempt!r}",
+            hint="pass a number from `history()`, or omit it",
             code="InvalidValue",
         )
     return attempt
@@ -268,7 +269,8 @@ def check_timeout(timeout: float | None) -> None:
     is_number = isinstance(timeout, int | float) and not math.isnan(timeout) and timeout >= 0
     if timeout is not None and not is_number:
         raise InvalidInputError(
-            f"`timeout` is {timeout!r}; pass a number of seconds, or None for no limit",
+            f"`timeout` is {timeout!r}",
+            hint="pass a number of seconds, or None for no limit",
             code="InvalidValue",
         )
 

@@ -79,7 +79,8 @@ class Run:
         """
         if self._model is None:
             raise TrainingError(
-                f"run {self.id[:8]} has no registered model: {self.rejection}; train again",
+                f"run {self.id[:8]} has no registered model: {self.rejection}",
+                hint="train again",
                 code="ModelNotRegistered",
             )
         return self._model
@@ -98,8 +99,8 @@ class Run:
 
         if self._base is None:
             raise InvalidInputError(
-                "this run was read from the registry, so the location of its data is unknown; call"
-                " `save_project` on the result of `train`",
+                "this run was read from the registry, so the location of its data is unknown",
+                hint="call `save_project` on the result of `train`",
                 code="UnknownProject",
             )
         return save_project(self.project, self._base, make_absolute(folder))

@@ -57,13 +57,15 @@ class Training(ClientBase):
         if estimator is not None:
             if "estimator" in changes:
                 raise InvalidInputError(
-                    "both `estimator` and `config` specify the estimator; omit one of them",
+                    "both `estimator` and `config` specify the estimator",
+                    hint="omit one of them",
                     code="ConflictingArguments",
                 )
             changes["estimator"] = describe_estimator(estimator)
         if "objective" in changes and (objective or costs is not None):
             raise InvalidInputError(
-                "both `config` and `objective` or `costs` specify the objective; omit one of them",
+                "both `config` and `objective` or `costs` specify the objective",
+                hint="omit one of them",
                 code="ConflictingArguments",
             )
         workspace = self._workspace
@@ -170,7 +172,8 @@ class Training(ClientBase):
         here = None if self._target.is_cluster else self._workspace
         if isinstance(model, ModelVersion) and model.workspace != here:
             raise InvalidInputError(
-                f"{model} is registered in {model.workspace or 'a cluster'}; use a client for it",
+                f"{model} is registered in {model.workspace or 'a cluster'}",
+                hint="use a client for it",
                 code="OtherRegistry",
             )
         return str(model)

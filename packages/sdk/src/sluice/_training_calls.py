@@ -132,8 +132,8 @@ def _run_in_cluster(
     result = train_in_installation(options, RemoteMode(workspace=workspace, key=request.key))
     if "model" not in result or options.load_cluster().settings.tracking_uri:
         raise NotFoundError(
-            f"run {result['run']} succeeded, but its model is not in the installation's registry;"
-            f" remove `tracking_uri` from {SETTINGS_FILE}, or train with the command line",
+            f"run {result['run']} succeeded, but its model is not in the installation's registry",
+            hint=f"remove `tracking_uri` from {SETTINGS_FILE}, or train with the command line",
             code="ModelVersionNotFound",
         )
     run = read_run(target, workspace, result["model"])

@@ -54,16 +54,16 @@ def locate_data(
     if project is not None:
         if target is not None:
             raise InvalidInputError(
-                "`target` does not apply to a project, which specifies its own; omit it. For a dict"
-                " of columns, pass `pandas.DataFrame(data)`",
+                "`target` does not apply to a project, which specifies its own",
+                hint="omit it. For a dict of columns, pass `pandas.DataFrame(data)`",
                 code="ConflictingArguments",
             )
         base = project.parent if isinstance(project, Path) else Path.cwd()
         return TrainingRequest(data=project, base=base, config={"name": name} if name else {})
     if not isinstance(target, str | Integral):
         raise InvalidInputError(
-            "`target` must be the name of the column to predict, such as target='churn'; if the"
-            " values are separate, add them with `data.assign(churn=y)`",
+            "`target` must be the name of the column to predict, such as target='churn'",
+            hint="if the values are separate, add them with `data.assign(churn=y)`",
             code="MissingTarget",
         )
     is_frame = path is None
@@ -97,9 +97,9 @@ def describe_estimator(estimator: Any) -> dict[str, Any]:
         return {"class": estimator}
     if not hasattr(estimator, "get_params") or hasattr(estimator, "steps"):
         raise InvalidInputError(
-            f"`estimator` is a {type(estimator).__name__}; pass one classifier or regressor, such"
-            " as RandomForestClassifier(), and configure preprocessing under `features` in"
-            " `config`",
+            f"`estimator` is a {type(estimator).__name__}",
+            hint="pass one classifier or regressor, such as RandomForestClassifier(), and"
+            " configure preprocessing under `features` in `config`",
             code="InvalidType",
         )
     if isinstance(estimator, type):
@@ -132,7 +132,7 @@ def require_mapping(value: object, argument: str) -> dict[str, Any]:
     """Return an optional dict as plain values."""
     if not isinstance(value, Mapping | None):
         raise InvalidInputError(
-            f"`{argument}` is a {type(value).__name__}; pass a dict", code="InvalidType"
+            f"`{argument}` is a {type(value).__name__}", hint="pass a dict", code="InvalidType"
         )
     return dict(to_plain(value or {}, argument))
 
@@ -151,7 +151,7 @@ def to_plain(value: Any, place: str) -> Any:
     if is_finite or isinstance(value, str | int | None):
         return value
     raise InvalidInputError(
-        f"`{place}` is {value!r}, which a project file cannot hold; use finite numbers, strings,"
-        " lists and dicts",
+        f"`{place}` is {value!r}, which a project file cannot hold",
+        hint="use finite numbers, strings, lists and dicts",
         code="InvalidType",
     )

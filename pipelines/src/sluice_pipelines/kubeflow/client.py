@@ -114,7 +114,8 @@ class Kubeflow:
         if token and not (host or os.environ.get(_ENDPOINT)):
             raise KubeflowAccessError(
                 f"{TOKEN} is set, but the Kubeflow host is not, and the kubeconfig is not used"
-                " with a token; set `host` in cluster.yaml or pass --host",
+                " with a token",
+                hint="set `host` in cluster.yaml or pass --host",
                 code="MissingKubeflowHost",
             )
         self._pages = strip_login(pages or host).rstrip("/")
@@ -262,21 +263,22 @@ class Kubeflow:
             raise _to_error(self._where, what, error) from error
         except LoginError as error:
             raise KubeflowAccessError(
-                f"{self._where}: {error.__cause__ or error}; set KUBECONFIG, set `host` in"
-                " cluster.yaml, or pass --host",
+                f"{self._where}: {error.__cause__ or error}",
+                hint="set KUBECONFIG, set `host` in cluster.yaml, or pass --host",
                 code="MissingCredentials",
             ) from error
         except HTTPError as error:
             raise KubeflowUnavailableError(
-                f"{self._where}: no response ({_find_reason(error)}); check that Kubeflow is"
-                " running and reachable, for example with `kubectl port-forward svc/ml-pipeline"
-                " 8888` and `host: http://127.0.0.1:8888` in cluster.yaml",
+                f"{self._where}: no response ({_find_reason(error)})",
+                hint="check that Kubeflow is running and reachable, for example with `kubectl"
+                " port-forward svc/ml-pipeline 8888` and `host: http://127.0.0.1:8888` in"
+                " cluster.yaml",
                 code="KubeflowUnavailable",
             ) from error
         except AttributeError as error:
             raise KubeflowVersionError(
-                f"{self._where}: the response is not from the Kubeflow Pipelines API ({error});"
-                " correct `host` in cluster.yaml",
+                f"{self._where}: the response is not from the Kubeflow Pipelines API ({error})",
+                hint="correct `host` in cluster.yaml",
                 code="InvalidKubeflowResponse",
             ) from error
 
@@ -294,7 +296,8 @@ def read_token() -> str:
         return Path(path).read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:
         raise KubeflowAccessError(
-            f"{path}: cannot read the Kubeflow token ({error}); correct {TOKEN_FILE}",
+            f"{path}: cannot read the Kubeflow token ({error})",
+            hint=f"correct {TOKEN_FILE}",
             code="UnreadableToken",
         ) from error
 
@@ -340,14 +343,15 @@ def _to_error(where: str, what: str, refused: ApiException) -> KubeflowError:
     match refused.status:
         case HTTPStatus.UNAUTHORIZED:
             return KubeflowAccessError(
-                f"{about}authentication failed ({said}); set {TOKEN} to a valid token, or renew"
-                f" the token in the file at {TOKEN_FILE}",
+                f"{about}authentication failed ({said})",
+                hint=f"set {TOKEN} to a valid token, or renew the token in the file at"
+                f" {TOKEN_FILE}",
                 code="AuthenticationFailed",
             )
         case HTTPStatus.FORBIDDEN:
             return KubeflowAccessError(
-                f"{about}permission denied ({said}); ask your administrator for permission to run"
-                " pipelines",
+                f"{about}permission denied ({said})",
+                hint="ask your administrator for permission to run pipelines",
                 code="Forbidden",
             )
         case HTTPStatus.NOT_FOUND if what:
@@ -362,7 +366,7 @@ def _to_error(where: str, what: str, refused: ApiException) -> KubeflowError:
             return KubeflowError(f"{about}HTTP {status}: {said}", code="KubeflowRequestRejected")
         case status:
             return KubeflowUnavailableError(
-                f"{about}HTTP {status}: {said}; try again", code="KubeflowServerError"
+                f"{about}HTTP {status}: {said}", hint="try again", code="KubeflowServerError"
             )
 
 

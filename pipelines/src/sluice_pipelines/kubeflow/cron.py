@@ -132,8 +132,8 @@ def _parse_number(word: str, about: _FieldRange, text: str) -> int:
         raise _build_error(text, word)
     if not about.least <= int(word) <= about.most:
         raise ProjectError(
-            f"{text!r}: {word} is not a valid {about.name}; use a value from {about.least} to"
-            f" {about.most}",
+            f"{text!r}: {word} is not a valid {about.name}",
+            hint=f"use a value from {about.least} to {about.most}",
             code="CronValueOutOfRange",
         )
     return int(word)
@@ -142,7 +142,7 @@ def _parse_number(word: str, about: _FieldRange, text: str) -> int:
 def _build_error(text: str, part: str = "") -> ProjectError:
     about = f"{part!r} in {text!r}" if part else repr(text)
     return ProjectError(
-        f"{about}: invalid cron syntax; specify minute, hour, day, month and weekday, such as"
-        " '30 4 * * 1'",
+        f"{about}: invalid cron syntax",
+        hint="specify minute, hour, day, month and weekday, such as '30 4 * * 1'",
         code="InvalidCron",
     )

@@ -111,14 +111,16 @@ class PodExecutor:
     def _require_worth_waiting(self, refused: ClusterError, waited: float) -> None:
         if _NO_ACCOUNT.search(str(refused)):
             raise ForbiddenError(
-                f"{refused}; create it with the Sluice Helm chart or `kubectl create"
-                " serviceaccount`, or set another `service_account` in cluster.yaml",
+                f"{refused}",
+                hint="create it with the Sluice Helm chart or `kubectl create serviceaccount`, or"
+                " set another `service_account` in cluster.yaml",
                 code="ServiceAccountNotFound",
             ) from refused
         if _NO_QUOTA in str(refused):
             if waited > self._timeouts.stuck:
                 raise ForbiddenError(
-                    f"{refused}; lower the resources of the step, or raise the ResourceQuota",
+                    f"{refused}",
+                    hint="lower the resources of the step, or raise the ResourceQuota",
                     code="QuotaExceeded",
                 ) from refused
         elif isinstance(refused, ForbiddenError) or waited > self._timeouts.unavailable:

@@ -93,8 +93,9 @@ def require_remote_sources(project: Project, base: str) -> None:
     here = [source.path for source in project.sources if source.is_local]
     if here and not base:
         raise ProjectError(
-            f"{here[0]}: Pods cannot read a local file; copy the source to an object store and set"
-            " `base: s3://bucket/folder` in cluster.yaml",
+            f"{here[0]}: Pods cannot read a local file",
+            hint="copy the source to an object store and set `base: s3://bucket/folder` in"
+            " cluster.yaml",
             code="LocalPathInCluster",
         )
 

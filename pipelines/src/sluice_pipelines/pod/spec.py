@@ -131,7 +131,8 @@ def _require_known_options(attempt: StepAttempt) -> None:
     if unknown:
         raise ProjectError(
             f"{attempt.step}: the pipeline uses the Kubernetes setting {unknown[0]!r}, which the"
-            " Pod runner does not support; run it in Kubeflow, or remove the setting",
+            " Pod runner does not support",
+            hint="run it in Kubeflow, or remove the setting",
             code="UnsupportedPodSetting",
         )
 

@@ -109,8 +109,9 @@ class PodSteps:
         if not (call.folder / _OUTPUT_FILE).exists():
             raise ProjectError(
                 f"{task.name}: the Pod wrote to {call.folder}, which does not exist on this"
-                " machine; mount the `outputs_claim` from cluster.yaml at `outputs` in the"
-                " workspace, or run the command on the node",
+                " machine",
+                hint="mount the `outputs_claim` from cluster.yaml at `outputs` in the workspace,"
+                " or run the command on the node",
                 code="OutputsNotMounted",
             )
         return _read_output(call)

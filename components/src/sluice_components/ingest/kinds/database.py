@@ -25,8 +25,8 @@ def list_table(address: str, source: Source) -> Listing:
         require_utf8_path(address)
     if is_file and len(files := find_files(address)) > 1:
         raise SourceError(
-            f"{address}: `query` reads one SQLite file, but the path selects {len(files):,} "
-            "files; specify one file, or remove `query`",
+            f"{address}: `query` reads one SQLite file, but the path selects {len(files):,} files",
+            hint="specify one file, or remove `query`",
             code="NotADatabase",
         )
     asked = {"path": address, "query": source.query}

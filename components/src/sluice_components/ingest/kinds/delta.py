@@ -86,9 +86,9 @@ def _load(address: str, version: int | str | None, options: dict[str, str]) -> D
                 code="UnknownTableVersion",
             ) from error
         raise SourceError(
-            f"{address}: version {version} can no longer be read from the log, usually because "
-            f"`delta.logRetentionDuration` has passed ({_format_error(error)}); read a later "
-            f"`version`, up to {latest}",
+            f"{address}: version {version} can no longer be read from the log, usually because"
+            f" `delta.logRetentionDuration` has passed ({_format_error(error)})",
+            hint=f"read a later `version`, up to {latest}",
             code="TableVersionRemoved",
         ) from error
 
@@ -110,8 +110,9 @@ def _build_options(store: Store) -> dict[str, str]:
 def _require_features(address: str, table: DeltaTable) -> None:
     if unknown := sorted(set(table.protocol().reader_features or ()) - _FEATURES):
         raise SourceError(
-            f"{address}: the table uses the Delta feature {', '.join(unknown)}, which is not "
-            "supported; drop the feature, or export the rows to another table",
+            f"{address}: the table uses the Delta feature {', '.join(unknown)}, which is not"
+            " supported",
+            hint="drop the feature, or export the rows to another table",
             code="UnsupportedTableFeature",
         )
 
@@ -184,15 +185,16 @@ def _explain_errors(address: str) -> Iterator[None]:
         raise _refuse_folder(address) from error
     except (DeltaError, ValueError, FileNotFoundError) as error:
         raise SourceError(
-            f"{address}: the Delta log cannot be read: {_format_error(error)}; check the table "
-            "with the program that writes it, or read another `version`",
+            f"{address}: the Delta log cannot be read: {_format_error(error)}",
+            hint="check the table with the program that writes it, or read another `version`",
             code="UnreadableTable",
         ) from error
 
 
 def _refuse_folder(address: str) -> SourceError:
     return SourceError(
-        f"{address}: there is no Delta table; set `path` to the folder that contains `_delta_log`",
+        f"{address}: there is no Delta table",
+        hint="set `path` to the folder that contains `_delta_log`",
         code="TableNotFound",
     )
 

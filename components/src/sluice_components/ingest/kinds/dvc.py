@@ -45,9 +45,10 @@ def list_table(address: str, source: Source) -> Listing:
     done = _run(source, "dvc", "get", f"--rev={commit}", f"--out={copy}", "--", repo, path)
     if done.returncode:
         raise SourceError(
-            f"{source.title}: DVC cannot get the data of commit {commit[:12]}: "
-            f"{_format_output(done)}; check that this commit tracks the path, and that its data "
-            "was pushed with `dvc push` and not removed by `dvc gc`",
+            f"{source.title}: DVC cannot get the data of commit {commit[:12]}:"
+            f" {_format_output(done)}",
+            hint="check that this commit tracks the path, and that its data was pushed with `dvc"
+            " push` and not removed by `dvc gc`",
             code="DvcFailed",
         )
     shown = source.title.removesuffix("/")
@@ -65,8 +66,8 @@ def _find_repository(address: str, source: Source) -> tuple[str, str]:
             if (folder / ".git").exists():
                 return str(folder), str(target.relative_to(folder))
     raise SourceError(
-        f"{source.title}: the path is not inside a Git repository; correct `path`, or set `repo` "
-        "to the URL of the repository",
+        f"{source.title}: the path is not inside a Git repository",
+        hint="correct `path`, or set `repo` to the URL of the repository",
         code="TableNotFound",
     )
 
@@ -85,8 +86,8 @@ def _resolve_remote(repo: str, revision: str, source: Source) -> str:
     done = _run(source, "git", "ls-remote", "--", repo)
     if done.returncode:
         raise SourceError(
-            f"{source.title}: the Git repository cannot be read: {_format_output(done)}; check "
-            "`repo` and your credentials for Git",
+            f"{source.title}: the Git repository cannot be read: {_format_output(done)}",
+            hint="check `repo` and your credentials for Git",
             code="DvcFailed",
         )
     commits = {name: commit for commit, name in map(str.split, done.stdout.splitlines())}

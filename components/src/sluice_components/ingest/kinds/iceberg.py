@@ -127,8 +127,8 @@ def _open_file(location: str) -> Any:
 
 def _refuse_missing(address: str) -> SourceError:
     return SourceError(
-        f"{address}: there is no Iceberg table; set `path` to the folder that contains "
-        "`metadata`, or to a metadata file that exists",
+        f"{address}: there is no Iceberg table",
+        hint="set `path` to the folder that contains `metadata`, or to a metadata file that exists",
         code="TableNotFound",
     )
 
@@ -170,9 +170,9 @@ def _load_latest(folder: str) -> TableMetadata:
     ]
     if rivals:
         raise SourceError(
-            f"{folder}: only the catalog knows whether {posixpath.basename(latest)} or "
-            f"{posixpath.basename(rivals[0])} is current; set `catalog`, or set `path` to the "
-            "current metadata file",
+            f"{folder}: only the catalog knows whether {posixpath.basename(latest)} or"
+            f" {posixpath.basename(rivals[0])} is current",
+            hint="set `catalog`, or set `path` to the current metadata file",
             code="AmbiguousTable",
         )
     return metadata
@@ -191,7 +191,8 @@ def _load_named(source: Source) -> tuple[TableMetadata, str]:
             metadata = catalog.load_table(source.path).metadata
     except (exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError) as error:
         raise SourceError(
-            f"{source.title}: the catalog has no such table; set `path` to NAMESPACE.TABLE",
+            f"{source.title}: the catalog has no such table",
+            hint="set `path` to NAMESPACE.TABLE",
             code="TableNotFound",
         ) from error
     except SourceError:
@@ -215,7 +216,9 @@ def _select_version(
     if version is None:
         if (current := metadata.current_snapshot()) is None:
             raise SourceError(
-                f"{title}: the table has no rows; check the program that writes it", code="NoRows"
+                f"{title}: the table has no rows",
+                hint="check the program that writes it",
+                code="NoRows",
             )
         return current, metadata.schema()
     named, found = metadata.refs.get(str(version)), _VERSION.fullmatch(str(version))
@@ -237,9 +240,9 @@ def _find_schema_id(metadata: TableMetadata, snapshot: Snapshot) -> int:
 
 def _refuse_version(title: str, metadata: TableMetadata, version: int | str) -> SourceError:
     return SourceError(
-        f"{title}: version {version} does not exist or has expired; use a snapshot ID such as the "
-        f"current {metadata.current_snapshot_id}, or one of the branches and tags: "
-        f"{', '.join(sorted(metadata.refs))[:_LONGEST]}",
+        f"{title}: version {version} does not exist or has expired",
+        hint=f"use a snapshot ID such as the current {metadata.current_snapshot_id}, or one of the"
+        f" branches and tags: {', '.join(sorted(metadata.refs))[:_LONGEST]}",
         code="UnknownTableVersion",
     )
 
@@ -374,8 +377,8 @@ def _explain_errors(title: str) -> Iterator[None]:
         yield
     except (exceptions.ValidationError, ValueError, EOFError, OSError, zlib.error) as error:
         raise SourceError(
-            f"{title}: the Iceberg metadata cannot be read: {_format_error(error)}; check the "
-            "table with the program that writes it",
+            f"{title}: the Iceberg metadata cannot be read: {_format_error(error)}",
+            hint="check the table with the program that writes it",
             code="UnreadableTable",
         ) from error
 

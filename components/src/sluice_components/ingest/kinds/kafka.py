@@ -102,9 +102,10 @@ def _find_ranges(
         for number, (first, end) in state.offsets.items():
             if first < end and number not in source.offsets:
                 raise SourceError(
-                    f"{topic}: partition {number} has records at offsets {first} to {end - 1}, but "
-                    f"is not in `offsets`; add `{number}: [{first}, {end}]` to read them, or "
-                    f"`{number}: [0, 0]` to leave them out",
+                    f"{topic}: partition {number} has records at offsets {first} to {end - 1}, but"
+                    " is not in `offsets`",
+                    hint=f"add `{number}: [{first}, {end}]` to read them, or `{number}: [0, 0]` to"
+                    " leave them out",
                     code="PartitionNotListed",
                 )
         return dict(source.offsets), []
@@ -130,8 +131,9 @@ def _refuse_no_rows(topic: Topic, source: Source) -> SourceError:
     keys = [f"`{key}`" for key in ("since", "until", "offsets") if getattr(source, key) is not None]
     within = f" within {' and '.join(keys)}" if keys else ""
     return SourceError(
-        f"{topic}: the topic has no committed records{within}; check its producer and its "
-        "retention; records after an open transaction are not readable until it ends",
+        f"{topic}: the topic has no committed records{within}",
+        hint="check its producer and its retention; records after an open transaction are not"
+        " readable until it ends",
         code="NoRows",
     )
 
@@ -172,8 +174,8 @@ class _Copy:
             if error.errno not in NO_ROOM:
                 raise
             raise SourceError(
-                f"{self.topic}: the disk of {self.folder} is full; free some space, or read fewer "
-                "records with `since` or `offsets`",
+                f"{self.topic}: the disk of {self.folder} is full",
+                hint="free some space, or read fewer records with `since` or `offsets`",
                 code="SpillDiskFull",
             ) from error
 

@@ -190,8 +190,8 @@ class _Converter:
         for name in (*(key.column for key in spec.keys), spec.time, spec.known_at):
             if name and name not in self._filled:
                 raise JoinError(
-                    f"{self._where}: the column {name!r} is empty in every row, so no event "
-                    "counts; export the table again, or use another column",
+                    f"{self._where}: the column {name!r} is empty in every row, so no event counts",
+                    hint="export the table again, or use another column",
                     code="ViewMatchesNothing",
                 )
 
@@ -215,8 +215,8 @@ class _Converter:
             if error.errno not in NO_ROOM:
                 raise
             raise DataError(
-                f"{self._where}: the disk of {gettempdir()} is full; free some space, or set "
-                "TMPDIR to a folder on a larger disk",
+                f"{self._where}: the disk of {gettempdir()} is full",
+                hint="free some space, or set TMPDIR to a folder on a larger disk",
                 code="SpillDiskFull",
             ) from error
 
@@ -304,8 +304,9 @@ class _Converter:
         for one in records:
             if one.code == UNREADABLE and self._source.bad_records != "skip":
                 raise ContractError(
-                    f"{self._locate(one)}; state its format under the view's source, such as "
-                    "`dates` or `decimal`, or set `bad_records: skip` to leave such records out",
+                    f"{self._locate(one)}",
+                    hint="state its format under the view's source, such as `dates` or `decimal`,"
+                    " or set `bad_records: skip` to leave such records out",
                     code="UnreadableEvent",
                 )
             self._skipped[one.reason] += 1
@@ -338,8 +339,9 @@ class _Converter:
         self._zones[name].update(has_zones)
         if len(self._zones[name]) > 1:
             raise ContractError(
-                f"{self._where}: the column {name!r} has times with and without a time zone, so "
-                "their order is unknown; write all of them with an offset, or all of them in UTC",
+                f"{self._where}: the column {name!r} has times with and without a time zone, so"
+                " their order is unknown",
+                hint="write all of them with an offset, or all of them in UTC",
                 code="MixedTimeZones",
             )
 

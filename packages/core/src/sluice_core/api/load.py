@@ -109,7 +109,8 @@ def _read_yaml(path: Path) -> tuple[Any, ...]:
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise SpecError(
-            f"{path}: not valid UTF-8 (line {line}); save the file with UTF-8 encoding",
+            f"{path}: not valid UTF-8 (line {line})",
+            hint="save the file with UTF-8 encoding",
             code="InvalidEncoding",
         ) from error
     except YamlLimitError as error:
@@ -158,7 +159,7 @@ def _parse_document(document: Any) -> ModelDeployment | Template | GovernanceObj
     if kind not in (None, "ModelDeployment"):
         known = ", ".join(("ModelDeployment", *TemplateKind, *_GOVERNANCE_KINDS))
         raise SpecError(
-            f"kind: {kind!r} is not supported here; use one of {known}", code="UnknownKind"
+            f"kind: {kind!r} is not supported here", hint=f"use one of {known}", code="UnknownKind"
         )
     wanted = parse(document)
     stated = {key: value for key, value in document["spec"].items() if key in _PROTECTIONS}
@@ -190,7 +191,7 @@ def parse(document: Any) -> ModelDeployment:
     """
     if not isinstance(document, Mapping):
         raise SpecError(
-            "expected a ModelDeployment object; see manifests/samples/", code="NotAnObject"
+            "expected a ModelDeployment object", hint="see manifests/samples/", code="NotAnObject"
         )
     wanted = _validate(ModelDeployment, document)
     if broken_rules := validate_spec(wanted.spec):
@@ -223,8 +224,8 @@ def parse_governance(document: Mapping[str, Any]) -> GovernanceObject:
     parsed = _validate(_GOVERNANCE_KINDS[document["kind"]], document)
     if not _OBJECT_NAME.fullmatch(name := parsed.metadata.name):
         raise SpecError(
-            f"metadata.name: {name!r} is not a valid name; use at most 253 lower-case letters,"
-            " digits, hyphens and dots",
+            f"metadata.name: {name!r} is not a valid name",
+            hint="use at most 253 lower-case letters, digits, hyphens and dots",
             code="InvalidValue",
         )
     if broken_rules := validate_governance(parsed):

@@ -74,7 +74,9 @@ def _read(field: str, file: Path, given: Mapping[str, str]) -> str:
     name = PREFIX + field.upper()
     if field in given:
         raise SpecError(
-            f"{name} and {name}{FILE} are both set; unset one of them", code="ConflictingSettings"
+            f"{name} and {name}{FILE} are both set",
+            hint="unset one of them",
+            code="ConflictingSettings",
         )
     try:
         return file.read_text(encoding="utf-8").strip()

@@ -98,7 +98,8 @@ def read_package_files(content: str, digest: str) -> dict[str, Any]:
         if changed:
             raise SigningError(
                 f"{changed[0][:_MAX_REASON]} in the package attestation is not that of"
-                f" {digest[:19]}; submit it again with `sluice stage attest`",
+                f" {digest[:19]}",
+                hint="submit it again with `sluice stage attest`",
                 code="AttestedFileMismatch",
             )
         return {path: json.loads(text) for path, text in texts.items()}

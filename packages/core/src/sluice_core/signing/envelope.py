@@ -113,14 +113,15 @@ class Envelope:
         for one in found:
             raise SigningError(
                 f"{what} was made with the key {one.name}, which expired on"
-                f" {one.not_after:%Y-%m-%d}; sign again with a current key",
+                f" {one.not_after:%Y-%m-%d}",
+                hint="sign again with a current key",
                 code="KeyExpired",
             )
         for one in signers:
             if one.key.id == self.key_id:
                 raise SigningError(
-                    f"{what} does not match the key {one.name}, so it was modified after signing;"
-                    " obtain it again from its source",
+                    f"{what} does not match the key {one.name}, so it was modified after signing",
+                    hint="obtain it again from its source",
                     code="InvalidSignature",
                 )
         named = f" ({self.key_id[:SHORT_ID]})" if self.key_id.isalnum() else ""
@@ -144,8 +145,8 @@ def report_malformed(what: str) -> Iterator[None]:
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise SigningError(
-            f"{what} is malformed ({' '.join(cause.split())[:120]}); obtain it again from its"
-            " source",
+            f"{what} is malformed ({' '.join(cause.split())[:120]})",
+            hint="obtain it again from its source",
             code="MalformedAttestation",
         ) from None
 

@@ -44,7 +44,8 @@ class PublicKey:
             key = load_pem_public_key(pem.encode())
         except (ValueError, UnsupportedAlgorithm):
             raise SigningError(
-                f"{where}: not a public key in PEM format; print one with `sluice key show`",
+                f"{where}: not a public key in PEM format",
+                hint="print one with `sluice key show`",
                 code="InvalidPublicKey",
             ) from None
         if not isinstance(key, ec.EllipticCurvePublicKey) or key.curve.name not in _HASHES:
@@ -102,13 +103,16 @@ class PrivateKey:
             key = load_pem_private_key(pem.encode(), None)
         except TypeError:
             raise SigningError(
-                f"{where}: the key is encrypted; decrypt it with `openssl pkey`",
+                f"{where}: the key is encrypted",
+                hint="decrypt it with `openssl pkey`",
                 code="EncryptedKey",
             ) from None
         except (ValueError, UnsupportedAlgorithm):
             found = "a public key, which cannot sign" if "PUBLIC KEY" in pem else "not a PEM key"
             raise SigningError(
-                f"{where}: {found}; specify the private key, or {_REMEDY}", code="InvalidPrivateKey"
+                f"{where}: {found}",
+                hint=f"specify the private key, or {_REMEDY}",
+                code="InvalidPrivateKey",
             ) from None
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name not in _HASHES:
             raise _build_unsupported_error(where)
@@ -152,8 +156,8 @@ def read_key_file(file: Path) -> str:
     except OSError as error:
         is_text = PEM_START in str(file)
         raise SigningError(
-            f"{'the key' if is_text else file}: cannot read the key file ({error.strerror}); check"
-            f" the path. A lost key cannot be recovered: {_REMEDY}, and add it to the"
+            f"{'the key' if is_text else file}: cannot read the key file ({error.strerror})",
+            hint=f"check the path. A lost key cannot be recovered: {_REMEDY}, and add it to the"
             " GovernancePolicy",
             code="KeyNotFound",
         ) from None

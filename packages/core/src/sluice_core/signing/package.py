@@ -88,14 +88,14 @@ def parse_signature(text: str, digest: str) -> Envelope:
         )
     if method != ("files", "sha256"):
         raise SigningError(
-            f"{_WHAT} does not list the SHA-256 of whole files; sign with the default settings of"
-            " model-signing, or with `sluice package sign`",
+            f"{_WHAT} does not list the SHA-256 of whole files",
+            hint="sign with the default settings of model-signing, or with `sluice package sign`",
             code="UnsupportedSignature",
         )
     if signed != digest:
         raise SigningError(
-            f"{_WHAT} is for the digest {signed[:19]}, not {digest[:19]}; sign this package with"
-            " `sluice package sign`",
+            f"{_WHAT} is for the digest {signed[:19]}, not {digest[:19]}",
+            hint="sign this package with `sluice package sign`",
             code="SignedDigestMismatch",
         )
     return replace(envelope, key_id=str(hint or envelope.key_id))

@@ -97,8 +97,8 @@ class StageStatement:
         """
         if self.digest != digest:
             raise SigningError(
-                f"{_WHAT} is for the digest {self.digest[:19]}, not {digest[:19]}; roll out this"
-                f" model in {self.claim.stage} first",
+                f"{_WHAT} is for the digest {self.digest[:19]}, not {digest[:19]}",
+                hint=f"roll out this model in {self.claim.stage} first",
                 code="SignedDigestMismatch",
             )
         return self.envelope.find_signer(signers, now, f"the statement of {self.claim.stage}")
@@ -144,17 +144,19 @@ def require_passed(claim: StageClaim, now: datetime, *, replaces: bool) -> None:
     if claim.result is StageOutcome.FIRST_MODEL and replaces:
         raise SigningError(
             f"the model was the first in {where}, so no gate compared it with the model that it"
-            " would replace; deploy the current model there, then roll out this one",
+            " would replace",
+            hint="deploy the current model there, then roll out this one",
             code="StageNotCompared",
         )
     if claim.result not in {StageOutcome.PASSED, StageOutcome.FIRST_MODEL}:
         raise SigningError(
-            f"the model did not pass {where}: {claim.cause}; complete a rollout of it there",
+            f"the model did not pass {where}: {claim.cause}",
+            hint="complete a rollout of it there",
             code="StageNotPassed",
         )
     if now > claim.expires:
         raise SigningError(
-            f"the statement of {where} expired on {claim.expires:%Y-%m-%d}; get a current one with"
-            " `sluice stage promote`",
+            f"the statement of {where} expired on {claim.expires:%Y-%m-%d}",
+            hint="get a current one with `sluice stage promote`",
             code="StatementExpired",
         )

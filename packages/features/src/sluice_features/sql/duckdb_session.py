@@ -50,8 +50,8 @@ class DuckDbSession:
             self._folder = ScratchFolder(SPILL_PREFIX, self._spill)
         except OSError as error:
             raise FeatureError(
-                f"{self._spill}: cannot create temporary files ({error.strerror}); set "
-                "`engine: {duckdb: {spill: FOLDER}}` to a writable folder",
+                f"{self._spill}: cannot create temporary files ({error.strerror})",
+                hint="set `engine: {duckdb: {spill: FOLDER}}` to a writable folder",
                 code="SpillFolderUnusable",
             ) from error
         self._tables = dict[str, pa.Table]()
@@ -186,14 +186,15 @@ class DuckDbSession:
                 raise KeyboardInterrupt from None
             if getattr(error, "errno", None) in NO_ROOM or _FULL_DISK.search(str(error)):
                 raise FeatureError(
-                    f"the disk of {place} is full; free some space, or set "
-                    "`engine: {duckdb: {spill: FOLDER}}` to a folder on a larger disk",
+                    f"the disk of {place} is full",
+                    hint="free some space, or set `engine: {duckdb: {spill: FOLDER}}` to a folder"
+                    " on a larger disk",
                     code="SpillDiskFull",
                 ) from error
             if "Out of Memory" in str(error):
                 raise FeatureError(
-                    f"DuckDB needs more than its memory limit of {self.memory / 2**20:,.0f} MiB; "
-                    "increase `engine: {duckdb: {memory: SIZE}}` or the container's memory",
+                    f"DuckDB needs more than its memory limit of {self.memory / 2**20:,.0f} MiB",
+                    hint="increase `engine: {duckdb: {memory: SIZE}}` or the container's memory",
                     code="InsufficientMemory",
                 ) from error
             raise

@@ -124,7 +124,8 @@ def read_checkpoints(path: Path) -> list[Checkpoint]:
         ) from error
     if not text.strip():
         raise LedgerError(
-            f"{path}: the file has no checkpoint; restore it from a copy, or delete it",
+            f"{path}: the file has no checkpoint",
+            hint="restore it from a copy, or delete it",
             code="InvalidCheckpoint",
         )
     return parse_checkpoints(text, str(path))

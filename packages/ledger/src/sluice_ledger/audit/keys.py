@@ -61,7 +61,8 @@ class KeyAnnouncement:
             return cls(PublicKey.parse(data["key"]), b64decode(data["endorsement"]))
         except (KeyError, TypeError, ValueError, LedgerError) as error:
             raise LedgerError(
-                "a key entry of the audit log is damaged; run `sluice audit verify`",
+                "a key entry of the audit log is damaged",
+                hint="run `sluice audit verify`",
                 code="AuditLogDamaged",
             ) from error
 

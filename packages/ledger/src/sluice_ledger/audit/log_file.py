@@ -71,7 +71,8 @@ def read_log(path: Path) -> Iterator[LogPage]:
         with path.open("rb") as file:
             if file.readline(_MAX_LINE_BYTES).strip() != HEADER:
                 raise LedgerError(
-                    f"{path}: not an audit log; create one with `sluice audit download`",
+                    f"{path}: not an audit log",
+                    hint="create one with `sluice audit download`",
                     code="InvalidAuditLogFile",
                 )
             yield from _read_pages(file)

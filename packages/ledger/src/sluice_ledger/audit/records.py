@@ -170,7 +170,8 @@ def decode_record(record: AuditRecord) -> AuditEntry:
         )
     except (ValueError, TypeError, KeyError, OverflowError) as error:
         raise LedgerError(
-            f"entry {record.sequence} of the audit log is damaged; run `sluice audit verify`",
+            f"entry {record.sequence} of the audit log is damaged",
+            hint="run `sluice audit verify`",
             code="AuditLogDamaged",
         ) from error
 

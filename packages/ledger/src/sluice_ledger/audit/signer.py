@@ -58,8 +58,8 @@ class SignedAuditLog(SqlAuditLog):
         key, *older = (SigningKey(origin, one) for one in secrets)
         if key.public in known[1:]:
             raise LedgerError(
-                f"the audit log's key {key.public.id.hex()} was replaced by {known[0].id.hex()};"
-                " make the newer key the first line of the key file, or add a new key there",
+                f"the audit log's key {key.public.id.hex()} was replaced by {known[0].id.hex()}",
+                hint="make the newer key the first line of the key file, or add a new key there",
                 code="AuditKeyRetired",
             )
         if key.public not in known:

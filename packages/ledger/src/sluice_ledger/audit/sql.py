@@ -210,7 +210,8 @@ def load_tree(execute: Execute, statement: str = _HEAD) -> MerkleTree:
         return MerkleTree.load(size, subtrees)
     except (ValueError, TypeError) as error:
         raise LedgerError(
-            "the audit log's table audit_head was changed; restore the ledger from a backup",
+            "the audit log's table audit_head was changed",
+            hint="restore the ledger from a backup",
             code="AuditLogDamaged",
         ) from error
 

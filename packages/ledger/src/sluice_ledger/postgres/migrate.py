@@ -36,7 +36,8 @@ def migrate(connection: Connection) -> int:
     if done - set(known):
         raise StoreError(
             f"the ledger database has schema version {max(done)}, but this version of Sluice"
-            f" supports up to {max(known)}; upgrade Sluice, or use another database",
+            f" supports up to {max(known)}",
+            hint="upgrade Sluice, or use another database",
             code="UnsupportedSchemaVersion",
         )
     for version in sorted(set(known) - done):

@@ -146,7 +146,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             if connection.execute(text("SHOW fsync")).scalar_one() != "on":
                 raise StoreError(
                     f"{self._name}: PostgreSQL runs with fsync = off, so a host crash could lose"
-                    " committed records; set fsync = on",
+                    " committed records",
+                    hint="set fsync = on",
                     code="FsyncDisabled",
                 )
             before = migrate(connection)
@@ -221,8 +222,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         except (SQLAlchemyError, psycopg.Error) as error:
             raise StoreError(
                 f"{self._name}: cannot {verb}: {_format_database_error(error)}; existing records"
-                " are intact; check that the database is reachable and has free space, then try"
-                " again",
+                " are intact",
+                hint="check that the database is reachable and has free space, then try again",
                 code="DatabaseFailed",
             ) from error
 

@@ -88,8 +88,9 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if sqlite3.sqlite_version_info < _MIN_SQLITE:
             raise StoreError(
                 f"{path}: the ledger needs SQLite 3.35 or later, but this Python has"
-                f" {sqlite3.sqlite_version}; reinstall Sluice with `uv tool install"
-                " --managed-python --python 3.12`, whose Python includes a recent SQLite",
+                f" {sqlite3.sqlite_version}",
+                hint="reinstall Sluice with `uv tool install --managed-python --python 3.12`,"
+                " whose Python includes a recent SQLite",
                 code="DatabaseFailed",
             )
         self._path = path
@@ -197,7 +198,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if is_busy:
             raise StoreError(
                 f"{self._path}: cannot empty the write-ahead log while another process has an open"
-                " transaction; try again once that has finished",
+                " transaction",
+                hint="try again once that has finished",
                 code="DatabaseFailed",
             )
 
@@ -223,7 +225,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         else:
             raise StoreError(
                 f"{self._path}: the file has ledger schema version {version}, but this version of"
-                f" Sluice uses {VERSION}; use another file, or the version of Sluice that wrote it",
+                f" Sluice uses {VERSION}",
+                hint="use another file, or the version of Sluice that wrote it",
                 code="UnsupportedSchemaVersion",
             )
 
@@ -307,8 +310,9 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     def _store_error(self, verb: str, broken: Exception) -> StoreError:
         if _get_code(broken) in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
             return StoreError(
-                f"{self._path}: cannot {verb}: {broken}; restore the file from a backup, or move"
-                " it and its -wal and -shm files elsewhere to start an empty ledger",
+                f"{self._path}: cannot {verb}: {broken}",
+                hint="restore the file from a backup, or move it and its -wal and -shm files"
+                " elsewhere to start an empty ledger",
                 code="DatabaseCorrupt",
             )
         return StoreError(

@@ -43,7 +43,8 @@ def write_project_file(file: Path, text: str) -> None:
             target.write(text)
     except FileExistsError:
         raise ProjectError(
-            f"{file} already exists; remove it, or choose another file with --file",
+            f"{file} already exists",
+            hint="remove it, or choose another file with --file",
             code="FileExists",
         ) from None
     except OSError:
@@ -140,7 +141,7 @@ def _parse_option(key: str, text: str) -> Any:
         return parse_value(text)
     except ProjectError as error:
         raise ProjectError(
-            f"source.{key}: {error}; quote each text, and write a list as "
-            f"""'{key}=["a", "b"]'""",
+            f"source.{key}: {error}",
+            hint=f'quote each text, and write a list as \'{key}=["a", "b"]\'',
             code=error.code,
         ) from None

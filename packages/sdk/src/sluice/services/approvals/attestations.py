@@ -83,7 +83,8 @@ def attest_package(package: ModelPackage, signatures: Iterable[str]) -> list[Att
     if len(content) > MAX_CONTENT:
         raise SpecError(
             f"the package's evaluation has {len(content):,} characters, but a ModelAttestation"
-            f" holds {MAX_CONTENT:,}; train with fewer `slices` or classes",
+            f" holds {MAX_CONTENT:,}",
+            hint="train with fewer `slices` or classes",
             code="AttestationTooLarge",
         )
     return [

@@ -61,17 +61,19 @@ def parse_intent(
     """
     roles = {one.lower(): one for one in ApprovalRole}
     if role is not None and str(role).lower() not in roles:
-        raise SpecError(f"{role!r} is not a role; use {', '.join(roles)}", code="InvalidValue")
+        raise SpecError(
+            f"{role!r} is not a role", hint=f"use {', '.join(roles)}", code="InvalidValue"
+        )
     if not reason.strip() or len(reason) > _MAX_REASON:
         raise SpecError(
-            f"the reason is blank or longer than {_MAX_REASON:,} characters; state briefly why you"
-            " made this decision",
+            f"the reason is blank or longer than {_MAX_REASON:,} characters",
+            hint="state briefly why you made this decision",
             code="InvalidValue",
         )
     if by is not None and target.is_cluster:
         raise SpecError(
-            "--as applies only to local mode, because a cluster records the authenticated user;"
-            " omit it",
+            "--as applies only to local mode, because a cluster records the authenticated user",
+            hint="omit it",
             code="ConflictingArguments",
         )
     return Intent(
@@ -86,7 +88,7 @@ def parse_intent(
 
 def _identify(target: Target, by: str | None) -> str:
     if by is not None and not str(by).strip():
-        raise SpecError("--as is empty; specify a name, or omit it", code="InvalidValue")
+        raise SpecError("--as is empty", hint="specify a name, or omit it", code="InvalidValue")
     return choose_installation(target).find_user() if by is None else str(by).strip()
 
 
@@ -96,14 +98,16 @@ def _parse_lifetime(expires: str | timedelta | None, *, is_override: bool) -> ti
     try:
         lifetime = parse_option(expires)
     except InvalidValueError as error:
-        raise SpecError(f"--expires: {error}", code=error.code) from None
+        raise SpecError.wrap(error, "--expires: ") from None
     if lifetime < timedelta(seconds=1):
         raise SpecError(
-            "--expires must be at least 1s; use a value such as 4h", code="InvalidValue"
+            "--expires must be at least 1s", hint="use a value such as 4h", code="InvalidValue"
         )
     if is_override and lifetime > MAX_OVERRIDE:
         raise SpecError(
-            "an override lasts at most 24 hours; use a shorter --expires", code="OverrideTooLong"
+            "an override lasts at most 24 hours",
+            hint="use a shorter --expires",
+            code="OverrideTooLong",
         )
     return lifetime
 
@@ -118,7 +122,8 @@ def check_intent(target: Target, request: ApprovalRequest, intent: Intent) -> No
     if not request.digest:
         raise SpecError(
             f"{name}: a decision is bound to the package's digest, but {request.model.uri} has"
-            " none; set spec.model.digest",
+            " none",
+            hint="set spec.model.digest",
             code="MissingDigest",
         )
     if not request.policy and intent.role is not ApprovalRole.TESTER:
@@ -151,7 +156,8 @@ def _compare(name: str, what: str, reviewed: str, current: str) -> None:
     if reviewed not in {"", current}:
         raise SpecError(
             f"{name}: nothing was recorded, because the {what} now has the digest"
-            f" {current or 'none'}, and not {reviewed}; review the deployment again",
+            f" {current or 'none'}, and not {reviewed}",
+            hint="review the deployment again",
             code="RequestChanged",
         )
 

@@ -47,13 +47,14 @@ def make_checkpoint(target: Target, url: str | None, to: Path | None) -> SignedC
             checkpoint = _build_checkpointer(target.home, ledger).make_checkpoint()
         else:
             raise LedgerError(
-                "a database does not have the key that signs checkpoints; specify the URL of the"
-                " ledger service, or the state directory with --home",
+                "a database does not have the key that signs checkpoints",
+                hint="specify the URL of the ledger service, or the state directory with --home",
                 code="AuditKeyMissing",
             )
         if checkpoint is None:
             raise LedgerError(
-                "the audit log is empty, so there is nothing to sign; deploy a model first",
+                "the audit log is empty, so there is nothing to sign",
+                hint="deploy a model first",
                 code="AuditLogEmpty",
             )
         if to:
@@ -63,7 +64,8 @@ def make_checkpoint(target: Target, url: str | None, to: Path | None) -> SignedC
     keys = (KeyAnnouncement.from_data(one.data).key for one in entries)
     if not (key := next(filter(checkpoint.is_signed_by, keys), None)):
         raise LedgerError(
-            "the stored checkpoint has no valid signature; run `sluice audit verify`",
+            "the stored checkpoint has no valid signature",
+            hint="run `sluice audit verify`",
             code="AuditLogDamaged",
         )
     return SignedCheckpoint(checkpoint=checkpoint, key=str(key))

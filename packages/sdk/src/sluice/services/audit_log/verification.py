@@ -104,7 +104,7 @@ def download_log(target: Target, url: str | None, file: Path) -> int:
         LedgerError: The log cannot be read, or the file exists or cannot be written.
     """
     if file.exists():
-        raise LedgerError(f"{file} already exists; choose another name", code="FileExists")
+        raise LedgerError(f"{file} already exists", hint="choose another name", code="FileExists")
     with open_audit_log(target, url) as ledger:
         try:
             return _write_atomically(export_pages(ledger), file)

@@ -86,7 +86,8 @@ def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
     folder = options.folder
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise InvalidInputError(
-            f"{folder} already exists and is not an empty folder; choose another name",
+            f"{folder} already exists and is not an empty folder",
+            hint="choose another name",
             code="FileExists",
         )
     with open_trail(source, options.name) as trail:
@@ -126,8 +127,9 @@ def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
 def _collect(trail: AuditTrail, options: DossierOptions) -> Material:
     if len(trail.histories) > 1:
         raise InvalidInputError(
-            f"several namespaces have a deployment {options.name}; add ?namespace=NAME to the"
-            f" ledger's URL, for one of {', '.join(key[0] for key in trail.histories)}",
+            f"several namespaces have a deployment {options.name}",
+            hint="add ?namespace=NAME to the ledger's URL, for one of"
+            f" {', '.join(key[0] for key in trail.histories)}",
             code="AmbiguousDeployment",
         )
     (history,) = trail.histories.values()
@@ -136,8 +138,8 @@ def _collect(trail: AuditTrail, options: DossierOptions) -> Material:
     if revision is None:
         command = trail.source.target.format_command("audit", "log", "--deployment", options.name)
         raise NotFoundError(
-            f"the audit log has no {options.model or 'model'} in the deployment {options.name}; see"
-            f" `{command}`",
+            f"the audit log has no {options.model or 'model'} in the deployment {options.name}",
+            hint=f"see `{command}`",
             code="ModelVersionNotFound",
         )
     deployment = history.describe_last_use(revision, find_present(trail))

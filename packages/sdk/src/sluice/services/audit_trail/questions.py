@@ -79,7 +79,8 @@ def find_serving(source: AuditSource, period: Period, name: str | None = None) -
     now = datetime.now(UTC)
     if period.since > now:
         raise InvalidInputError(
-            f"{format_time(period.since, UTC)} is in the future; check the time and its zone",
+            f"{format_time(period.since, UTC)} is in the future",
+            hint="check the time and its zone",
             code="InvalidTime",
         )
     period = replace(period, until=min(period.until, now))
@@ -108,10 +109,10 @@ def trace_request(source: AuditSource, request_id: str, name: str | None = None)
         found = [one for history in asked for one in _list_predictions(trail, history, request_id)]
         if not found:
             raise NotFoundError(
-                f"the ledger has no prediction for the request {request_id!r}; check the ID. A"
-                " prediction arrives within seconds, and is deleted by retention or an erasure."
-                " Requests of testers in a preview are not recorded. To see what served at a known"
-                " time, use `sluice audit at TIME`",
+                f"the ledger has no prediction for the request {request_id!r}",
+                hint="check the ID. A prediction arrives within seconds, and is deleted by"
+                " retention or an erasure. Requests of testers in a preview are not recorded. To"
+                " see what served at a known time, use `sluice audit at TIME`",
                 code="RequestNotFound",
             )
         times = [one.time for one in found]
@@ -166,7 +167,8 @@ def build_query(trail: AuditTrail, wanted: EntryFilter) -> AuditQuery:
     """
     if unknown := set(wanted.kinds).difference(AuditKind):
         raise InvalidInputError(
-            f"{min(unknown)!r} is not a kind of audit entry; use {', '.join(AuditKind)}",
+            f"{min(unknown)!r} is not a kind of audit entry",
+            hint=f"use {', '.join(AuditKind)}",
             code="InvalidAuditQuery",
         )
     return AuditQuery(
@@ -212,13 +214,14 @@ def resolve_model(trail: AuditTrail, model: str) -> str:
     )
     if len(digests) > 1:
         raise InvalidInputError(
-            f"{model} matches several models in the audit log; use one of {', '.join(digests)}",
+            f"{model} matches several models in the audit log",
+            hint=f"use one of {', '.join(digests)}",
             code="AmbiguousModel",
         )
     if not digests:
         raise NotFoundError(
-            f"the audit log has no digest for the model {model!r}; use a digest, a revision or"
-            " models:/NAME/VERSION, as shown by `sluice audit log`",
+            f"the audit log has no digest for the model {model!r}",
+            hint="use a digest, a revision or models:/NAME/VERSION, as shown by `sluice audit log`",
             code="ModelVersionNotFound",
         )
     return digests[0]

@@ -50,8 +50,8 @@ def parse_zone(name: str | None) -> tzinfo | None:
         if "/" in name:  # abbreviations such as CST and IST have several meanings
             return ZoneInfo(name)
     raise InvalidInputError(
-        f"{name!r} is not a time zone; use UTC, an offset such as +02:00, or a name such as"
-        " Europe/Berlin",
+        f"{name!r} is not a time zone",
+        hint="use UTC, an offset such as +02:00, or a name such as Europe/Berlin",
         code="InvalidTime",
     )
 
@@ -88,7 +88,8 @@ def parse_range(
     end = None if until is None else parse_period(until, zone).until
     if start and end and start > end:
         raise InvalidInputError(
-            f"the period starts at {format_time(start, zone)}, after its end; swap the two times",
+            f"the period starts at {format_time(start, zone)}, after its end",
+            hint="swap the two times",
             code="InvalidTime",
         )
     return start, end
@@ -124,8 +125,8 @@ def _build_period(found: re.Match[str], zone: tzinfo | None, now: datetime) -> P
     moment = wall.astimezone(UTC)
     if moment != wall.replace(fold=1).astimezone(UTC):
         raise InvalidInputError(
-            f"{found[0]!r} is ambiguous or does not exist, because the clocks were changed then;"
-            " add an offset such as +01:00",
+            f"{found[0]!r} is ambiguous or does not exist, because the clocks were changed then",
+            hint="add an offset such as +01:00",
             code="InvalidTime",
         )
     return Period(moment, moment)

@@ -88,8 +88,8 @@ class AuditTrail:
             grouped[entry.namespace, entry.deployment].append(entry)
         if self.name and not grouped:
             raise NotFoundError(
-                f"the audit log has no deployment {self.name}; see"
-                f" `{self.source.target.format_command('audit', 'inventory')}`",
+                f"the audit log has no deployment {self.name}",
+                hint=f"see `{self.source.target.format_command('audit', 'inventory')}`",
                 code="DeploymentNotFound",
             )
         return {

@@ -146,8 +146,8 @@ class ClusterStore:
         if lost and not any(governs(p, namespace) for p in self._cluster.list(GOVERNANCE_POLICY)):
             raise BackupError(
                 f"Cannot restore the namespace {namespace} without its GovernancePolicy {lost},"
-                " because models would be released without approval; ask a cluster administrator"
-                " to apply the policy first",
+                " because models would be released without approval",
+                hint="ask a cluster administrator to apply the policy first",
                 code="PolicyMissing",
             )
 
@@ -170,14 +170,14 @@ class ClusterStore:
                 f"{title}: create the namespace {namespace} first", code="NamespaceNotFound"
             ) from error
         except InvalidError as error:
-            raise BackupError(f"{title}: {error}", code=error.code) from error
+            raise BackupError.wrap(error, f"{title}: ") from error
         updated = ("", "status") if _is_deployment(saved) else ("status",) * (kind in RECORDS)
         for subresource in updated:
             if not self._cluster.allowed("update", kind, namespace, subresource):
                 resource = f"{kind.plural}/{subresource}".rstrip("/")
                 raise BackupError(
-                    f"{title}: this account is not allowed to update {resource}; grant that"
-                    " permission",
+                    f"{title}: this account is not allowed to update {resource}",
+                    hint="grant that permission",
                     code="Forbidden",
                 )
 

@@ -222,7 +222,7 @@ class DatabaseStore:
             )
         if mark := self._read_mark(connection):
             raise BackupError(
-                f"{self._title}: {mark}; finish the restore first", code="RestoreInProgress"
+                f"{self._title}: {mark}", hint="finish the restore first", code="RestoreInProgress"
             )
         if not (version := self._read_schema_version(connection)):
             raise self._explain_wrong_database()
@@ -243,8 +243,8 @@ class DatabaseStore:
         for relation in (one for one in relations if not one.is_readable):
             if relation.is_required and not relation.is_extension_member:
                 raise BackupError(
-                    f"{self._title}: {info.user} cannot read all of {relation.title}; log in as"
-                    " its owner, or grant SELECT on all tables and sequences",
+                    f"{self._title}: {info.user} cannot read all of {relation.title}",
+                    hint="log in as its owner, or grant SELECT on all tables and sequences",
                     code="TableNotReadable",
                 )
             option = "--exclude-table-data" if relation.kind == "S" else "--exclude-table"
@@ -304,7 +304,8 @@ class DatabaseStore:
     def _explain_wrong_database(self) -> BackupError:
         return BackupError(
             f"{self._title} has no version in {self._layout.version_table}, so it is not the"
-            f" {self.part} database; check --{self.part}, and that the service has started",
+            f" {self.part} database",
+            hint=f"check --{self.part}, and that the service has started",
             code="WrongDatabase",
         )
 
@@ -313,7 +314,8 @@ class DatabaseStore:
         if (server := _read_major_version(connection)) < file.postgresql:
             raise BackupError(
                 f"{file.name} is from a newer version: PostgreSQL {file.postgresql}. {self._title}"
-                f" runs on PostgreSQL {server}; restore into version {file.postgresql} or later",
+                f" runs on PostgreSQL {server}",
+                hint=f"restore into version {file.postgresql} or later",
                 code="PostgresServerTooOld",
             )
         context = (
@@ -365,8 +367,9 @@ class DatabaseStore:
             if (entry.kind, entry.schema, entry.owner) == ("TABLE", schema, owner):
                 raise BackupError(
                     f"{self._title}: {connection.info.user} cannot create or replace the table"
-                    f" {schema}.{entry.name}; log in as the owner of the database, or of the schema"
-                    f" {schema} and its tables",
+                    f" {schema}.{entry.name}",
+                    hint=f"log in as the owner of the database, or of the schema {schema} and its"
+                    " tables",
                     code="NotDatabaseOwner",
                 )
 
@@ -452,8 +455,9 @@ def _parse_url(part: Part, url: str) -> dict[str, Any]:
         if not any("@" in str(settings.get(key)) for key in ("host", "port", "dbname")):
             return settings
     raise BackupError(
-        f"--{part}: invalid URL; use postgresql://HOST:PORT/DATABASE with USER@ before the host,"
-        f" and set the password in SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it",
+        f"--{part}: invalid URL",
+        hint="use postgresql://HOST:PORT/DATABASE with USER@ before the host, and set the password"
+        f" in SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it",
         code="InvalidDatabaseUrl",
     )
 

@@ -41,7 +41,8 @@ def find_program(name: str, oldest: int, newest: int, context: str) -> str:
         others.append(version)
     if not others:
         raise BackupError(
-            f"{name} is not in PATH; install the PostgreSQL {newest} client programs",
+            f"{name} is not in PATH",
+            hint=f"install the PostgreSQL {newest} client programs",
             code="ProgramNotFound",
         )
     raise BackupError(

@@ -67,7 +67,7 @@ class Bucket:
             self.client = boto3.client("s3", config=config, **given)
         except (BotoCoreError, ValueError) as error:
             raise BackupError(
-                f"Bucket {name}: {error}; check {variables}_*", code="InvalidS3Settings"
+                f"Bucket {name}: {error}", hint=f"check {variables}_*", code="InvalidS3Settings"
             ) from error
 
     @property
@@ -137,7 +137,7 @@ class Bucket:
             code = error.response.get("Error", {}).get("Code", "")
             if code == "NoSuchBucket":
                 raise BackupError(
-                    f"Bucket {self.address} does not exist; create it", code="BucketNotFound"
+                    f"Bucket {self.address} does not exist", hint="create it", code="BucketNotFound"
                 ) from error
             if code in _NO_OBJECT:
                 raise MissingError(f"{where} does not exist", code="FileNotFound") from error
@@ -166,8 +166,8 @@ class Bucket:
             for page in pages.paginate(Bucket=self.name, **parameters):
                 if page.get("IsTruncated") and not page.get("NextContinuationToken"):
                     raise BackupError(
-                        f"{self.address} returned only part of its listing; use a version of the"
-                        " object store that supports ListObjectsV2",
+                        f"{self.address} returned only part of its listing",
+                        hint="use a version of the object store that supports ListObjectsV2",
                         code="IncompleteListing",
                     )
                 yield page
@@ -219,7 +219,8 @@ class Download:
             self._body = self._bucket.call("get_object", Key=self._key, Range=rest, **same)["Body"]
         raise BackupError(
             f"{self._bucket.address}/{self._key}: the download was interrupted at byte"
-            f" {self._offset} of {self.size}; check the object store, and run the command again",
+            f" {self._offset} of {self.size}",
+            hint="check the object store, and run the command again",
             code="DownloadInterrupted",
         )
 
@@ -287,8 +288,8 @@ def _read_part_mib(variable: str) -> int:
     text = os.environ.get(variable) or str(PART_MIB)
     if not text.isdecimal() or not SMALLEST_PART_MIB <= int(text) <= LARGEST_PART_MIB:
         raise BackupError(
-            f"{variable} is {text!r}; set it to a whole number from {SMALLEST_PART_MIB} to"
-            f" {LARGEST_PART_MIB}",
+            f"{variable} is {text!r}",
+            hint=f"set it to a whole number from {SMALLEST_PART_MIB} to {LARGEST_PART_MIB}",
             code="InvalidS3Settings",
         )
     return int(text)

@@ -67,7 +67,8 @@ def read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterat
     for body in _list(cluster, MODEL_DEPLOYMENT, places):
         if is_restoring(body):
             raise BackupError(
-                f"ModelDeployment {format_name(body)} is being restored; finish the restore first",
+                f"ModelDeployment {format_name(body)} is being restored",
+                hint="finish the restore first",
                 code="RestoreInProgress",
             )
         if (tokens := body["spec"].get("access", {}).get("tokens")) is not None:

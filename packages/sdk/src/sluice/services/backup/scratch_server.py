@@ -108,7 +108,8 @@ def _find_programs(version: int) -> Path:
             return path.parent
     raise UnverifiableError(
         f"A test restore needs initdb, postgres, pg_restore and psql of PostgreSQL {version} or"
-        " later; install the PostgreSQL server and add its programs to PATH",
+        " later",
+        hint="install the PostgreSQL server and add its programs to PATH",
         code="ServerProgramsNotFound",
     )
 
@@ -119,8 +120,8 @@ def _check_space(folder: Path, dumps: Sequence[File]) -> None:
     if (free := shutil.disk_usage(folder).free) < needed:
         raise UnverifiableError(
             f"A test restore needs {format_size(needed)} of free space in {folder.parent}, which"
-            f" has {format_size(free)}; set TMPDIR to a larger disk, or set"
-            " backup.scratchVolume.size in the chart",
+            f" has {format_size(free)}",
+            hint="set TMPDIR to a larger disk, or set backup.scratchVolume.size in the chart",
             code="TooLittleSpace",
         )
 

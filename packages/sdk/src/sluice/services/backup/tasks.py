@@ -67,8 +67,8 @@ class Installation:
         named = [url for one, url in self.databases.items() if one not in self.skipped]
         if named.count(self.databases[part]) > 1:
             raise BackupError(
-                "--ledger and --mlflow point to the same database, but each service has its own;"
-                " check both URLs",
+                "--ledger and --mlflow point to the same database, but each service has its own",
+                hint="check both URLs",
                 code="SharedDatabase",
             )
         return (LedgerStore if part is Part.LEDGER else DatabaseStore)(part, self.databases[part])
@@ -139,8 +139,9 @@ def restore(
     last = read_verification(backup.repository, backup.name)
     if name == LATEST and last and not last.passed:
         raise BackupError(
-            f"The latest backup, {backup.name}, failed its verification; choose another one from"
-            " `sluice backup list`, or name this one to restore it anyway",
+            f"The latest backup, {backup.name}, failed its verification",
+            hint="choose another one from `sluice backup list`, or name this one to restore it"
+            " anyway",
             code="BackupFailedVerification",
         )
     plan: list[tuple[File, Store]] = [
@@ -156,8 +157,8 @@ def restore(
     present = {file.part for file in backup.manifest.files}
     if absent := [part for part in Part if part not in {*present, *installation.skipped}]:
         raise BackupError(
-            f"Backup {backup.name} does not include {', '.join(absent)}; choose another backup, or"
-            f" pass {' '.join(f'--skip {part}' for part in absent)}",
+            f"Backup {backup.name} does not include {', '.join(absent)}",
+            hint=f"choose another backup, or pass {' '.join(f'--skip {part}' for part in absent)}",
             code="PartNotInBackup",
         )
     plan = [(file, _add_erasures(one, backup.repository, location)) for file, one in plan]
@@ -179,7 +180,8 @@ def _check_stores(repository: Repository, stores: Sequence[Store]) -> None:
     if isinstance(repository, BucketRepository) and repository.bucket.address in copied:
         raise BackupError(
             f"Cannot keep backups in the bucket {repository.bucket.name}, which is itself backed"
-            " up; use another bucket, preferably in another object store",
+            " up",
+            hint="use another bucket, preferably in another object store",
             code="InvalidBackupLocation",
         )
 

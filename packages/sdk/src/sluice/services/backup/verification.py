@@ -156,6 +156,7 @@ def _is_out_of_resources(error: BackupError) -> bool:
 
 def _explain_server_failure(error: Exception) -> UnverifiableError:
     return UnverifiableError(
-        f"The temporary PostgreSQL server failed; check the memory and disk space: {error}",
+        "The temporary PostgreSQL server failed",
+        hint=f"check the memory and disk space: {error}",
         code="ScratchServerFailed",
     )

@@ -70,8 +70,8 @@ def post_report(
             return PostedComment(id=int(_read(response, thread)["id"]), is_new=own is None)
     except (httpx.HTTPError, ValueError, KeyError, TypeError) as error:
         raise ExternalError(
-            f"cannot post the report to {thread.api}: {type(error).__name__}; check the address,"
-            " and run the job again",
+            f"cannot post the report to {thread.api}: {type(error).__name__}",
+            hint="check the address, and run the job again",
             code="CommentFailed",
         ) from None  # the text of the error can contain the token
 

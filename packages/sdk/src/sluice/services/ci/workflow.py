@@ -52,8 +52,8 @@ def read_project_name(file: Path, given: str | None) -> str:
     name = load_project(file).name
     if given not in {None, name}:
         raise ProjectError(
-            f"{file} already exists and is named {name}; omit the name, or choose another file"
-            " with --file",
+            f"{file} already exists and is named {name}",
+            hint="omit the name, or choose another file with --file",
             code="FileExists",
         )
     return name
@@ -70,8 +70,8 @@ def plan_workflow(provider: Provider, name: str, project: Path) -> Workflow:
     relative = (project.parent.resolve() / project.name).relative_to(root.resolve()).as_posix()
     if "$" in relative or not relative.isprintable():
         raise ProjectError(
-            f"{relative!r}: CI systems would expand `$` and mangle control characters in this path;"
-            " rename the file or its folder",
+            f"{relative!r}: CI systems would expand `$` and mangle control characters in this path",
+            hint="rename the file or its folder",
             code="UnsafeProjectPath",
         )
     values = {"NAME": name, "PROJECT": _quote(relative), "REQUIREMENT": _quote(requirement)}
@@ -126,7 +126,8 @@ def _find_root(project: Path) -> Path:
 def _refuse_other_content(path: Path, text: str) -> None:
     if path.exists() and path.read_text(encoding="utf-8", errors="replace") != text:
         raise ProjectError(
-            f"{path} already exists with other content; to create it again, move it away first",
+            f"{path} already exists with other content",
+            hint="to create it again, move it away first",
             code="FileExists",
         )
 

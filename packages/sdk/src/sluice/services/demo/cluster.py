@@ -52,7 +52,8 @@ class ClusterDemo:
         model = self._training.run(options).get("model")
         if not model:
             raise ExternalError(
-                f"{act.name}: the version that its run registered was not found; use --job",
+                f"{act.name}: the version that its run registered was not found",
+                hint="use --job",
                 code="ModelVersionNotFound",
             )
         manifest = folder / act.deployment
@@ -114,7 +115,7 @@ class ClusterDemo:
             problem = str(error)
         if problem:
             raise ExternalError(
-                f"{self._scenario.deployment}: the gateway returned no prediction: {problem[:300]};"
-                f" run `{self._target.format_command('doctor')}`",
+                f"{self._scenario.deployment}: the gateway returned no prediction: {problem[:300]}",
+                hint=f"run `{self._target.format_command('doctor')}`",
                 code="PredictionFailed",
             )

@@ -43,8 +43,8 @@ class RolloutSeries:
                 )
                 if self.generator.exhausted:
                     raise ExternalError(
-                        f"{self.scenario.traffic.file}: the traffic ended before the demo; add"
-                        " rows, or lower traffic.per_second in demo.yaml",
+                        f"{self.scenario.traffic.file}: the traffic ended before the demo",
+                        hint="add rows, or lower traffic.per_second in demo.yaml",
                         code="TooFewRows",
                     )
 

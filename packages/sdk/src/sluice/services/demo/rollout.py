@@ -53,8 +53,9 @@ def run_rollout(
             break
         if time.time() - began > act.limit_seconds:
             raise ExternalError(
-                f"{act.name}: the rollout did not finish within {act.limit_seconds:.0f} s: "
-                f"{status.shown_phase}, {status.message}; see {locate_logs(site)}",
+                f"{act.name}: the rollout did not finish within {act.limit_seconds:.0f} s:"
+                f" {status.shown_phase}, {status.message}",
+                hint=f"see {locate_logs(site)}",
                 code="RolloutTimeout",
             )
         meanwhile()
@@ -81,8 +82,9 @@ def await_record(site: Site, name: str, attempt: int) -> Sequence[ReplayedDecisi
             return replay
         if time.monotonic() > deadline:
             raise ExternalError(
-                f"{name}: attempt {attempt} has finished, but its record is still incomplete after "
-                f"{RECORD_SECONDS:.0f} s; see {locate_logs(site)}",
+                f"{name}: attempt {attempt} has finished, but its record is still incomplete after"
+                f" {RECORD_SECONDS:.0f} s",
+                hint=f"see {locate_logs(site)}",
                 code="IncompleteRecord",
             )
         time.sleep(POLL_SECONDS)

@@ -95,7 +95,8 @@ def run_cluster_demo(
 def _check_outcomes(summary: dict[str, Any]) -> None:
     if any(rollout["outcome"] != rollout["expected"] for rollout in summary["rollouts"]):
         raise ExternalError(
-            "a rollout did not have the outcome that demo.yaml expects; see the table above",
+            "a rollout did not have the outcome that demo.yaml expects",
+            hint="see the table above",
             code="UnexpectedOutcome",
         )
 

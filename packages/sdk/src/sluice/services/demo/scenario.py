@@ -83,8 +83,9 @@ class DemoScenario(BaseModel):
             return cls.model_validate(next(iter(load_yaml_documents(path.read_text())), None))
         except OSError as error:
             raise SpecError(
-                f"{path}: cannot read the file: {error.strerror}; run the demo in a checkout of"
-                " Sluice, or specify a folder that contains a demo.yaml",
+                f"{path}: cannot read the file: {error.strerror}",
+                hint="run the demo in a checkout of Sluice, or specify a folder that contains a"
+                " demo.yaml",
                 code="UnreadableFile",
             ) from error
         except yaml.YAMLError as error:

@@ -53,7 +53,8 @@ class ClusterSite:
         if DEMO_LABEL not in found["metadata"].get("labels", {}):
             raise ExternalError(
                 f"ModelDeployment {namespace}/{name} was not created by the demo, which would"
-                " replace it; delete it first, or use another namespace",
+                " replace it",
+                hint="delete it first, or use another namespace",
                 code="DeploymentExists",
             )
         api.delete(MODEL_DEPLOYMENT, namespace, name, uid=found["metadata"]["uid"])
@@ -61,8 +62,8 @@ class ClusterSite:
         while api.get(MODEL_DEPLOYMENT, namespace, name):
             if time.monotonic() > deadline:
                 raise ExternalError(
-                    f"ModelDeployment {namespace}/{name} of an earlier demo is still being deleted;"
-                    f" see {locate_logs(self)}",
+                    f"ModelDeployment {namespace}/{name} of an earlier demo is still being deleted",
+                    hint=f"see {locate_logs(self)}",
                     code="DeletionTimeout",
                 )
             time.sleep(0.5)

@@ -52,8 +52,8 @@ def is_demo_running(home: Path) -> bool:
 
 def _already_running(out: Path, pid: str) -> ExternalError:
     return ExternalError(
-        f"{out}: another demo is using this folder (pid {pid or 'unknown'}); wait for it, or "
-        "choose another folder with --out and another port with --port",
+        f"{out}: another demo is using this folder (pid {pid or 'unknown'})",
+        hint="wait for it, or choose another folder with --out and another port with --port",
         code="DemoRunning",
     )
 
@@ -63,8 +63,8 @@ def _check_not_running(home: Home) -> None:
     pid = lock_owner_pid(home)
     if pid is not None:
         raise ExternalError(
-            f"{home.root}: Sluice is running there (pid {pid}), and the demo would erase it; run "
-            f"`sluice down --home {home.root}` first, or choose another folder with --out",
+            f"{home.root}: Sluice is running there (pid {pid}), and the demo would erase it",
+            hint=f"run `sluice down --home {home.root}` first, or choose another folder with --out",
             code="AlreadyRunning",
         )
 

@@ -108,13 +108,14 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
     fields = request.policy.get("model") or {}
     if not isinstance(fields, Mapping) or {"uri", "digest"} & fields.keys():
         raise SpecError(
-            "`policy` must not specify model.uri or model.digest; pass the model as the first"
-            " argument",
+            "`policy` must not specify model.uri or model.digest",
+            hint="pass the model as the first argument",
             code="ConflictingArguments",
         )
     if request.labels and "gates" in request.policy:
         raise SpecError(
-            "`label_maturity` applies only to default gates; set `labels` on a gate in `policy`",
+            "`label_maturity` applies only to default gates",
+            hint="set `labels` on a gate in `policy`",
             code="ConflictingArguments",
         )
     if not target.is_cluster:
@@ -138,13 +139,14 @@ def choose_name(request: DeployRequest) -> str:
     named = parse_version(uri) or parse_alias(uri)
     if named is None and (uri.startswith(REGISTRY_PREFIX) or "://" not in uri):
         raise SpecError(
-            f"{uri}: invalid model URI; use models:/NAME/NUMBER, models:/NAME@ALIAS, or the URL of"
-            " a package, such as file:///FOLDER",
+            f"{uri}: invalid model URI",
+            hint="use models:/NAME/NUMBER, models:/NAME@ALIAS, or the URL of a package, such as"
+            " file:///FOLDER",
             code="InvalidModelUri",
         )
     if not (name := request.name or (named.name if named else "")):
         raise SpecError(
-            "a model outside the registry has no name; pass `name`", code="MissingArgument"
+            "a model outside the registry has no name", hint="pass `name`", code="MissingArgument"
         )
     require_name(name)
     return name
@@ -153,15 +155,15 @@ def choose_name(request: DeployRequest) -> str:
 def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> None:
     if isinstance(model, ModelVersion) and model.workspace is None:
         raise SpecError(
-            f"{model} is registered in a cluster, but this client uses local mode; use"
-            " Client(namespace=...)",
+            f"{model} is registered in a cluster, but this client uses local mode",
+            hint="use Client(namespace=...)",
             code="ModelInCluster",
         )
     own = model.workspace if isinstance(model, ModelVersion) else None
     if own and own.resolve() != workspace.resolve():
         raise SpecError(
-            f"{model} is registered in the workspace {own}, but this client uses {workspace}; use"
-            f" Client(workspace={str(own)!r})",
+            f"{model} is registered in the workspace {own}, but this client uses {workspace}",
+            hint=f"use Client(workspace={str(own)!r})",
             code="WorkspaceMismatch",
         )
     local.check_workspace(target.home, workspace)
@@ -224,7 +226,8 @@ def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> No
     if expected not in {"", found}:
         raise RegistrationError(
             f"{registry.place}: {uri} is another model there, with the digest {found or 'unknown'}"
-            f" instead of {expected}; train the model again, or pass the URI to deploy that one",
+            f" instead of {expected}",
+            hint="train the model again, or pass the URI to deploy that one",
             code="DigestMismatch",
         )
 
@@ -260,7 +263,8 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
         body = rollouts.find(name)
         if "deletionTimestamp" in body["metadata"]:
             raise SpecError(
-                f"{name} is still being deleted; deploy it again once it is gone",
+                f"{name} is still being deleted",
+                hint="deploy it again once it is gone",
                 code="ObjectBeingDeleted",
             )
         model = _choose_model(place, body, release)

@@ -73,7 +73,7 @@ def parse_age(age: str | timedelta) -> timedelta:
         if isinstance(found := parse_duration(age), timedelta) and found >= timedelta(0):
             return found
     raise InvalidInputError(
-        f"{age!r} is not an age; use a value such as 30d, 12h or 0s", code="InvalidDuration"
+        f"{age!r} is not an age", hint="use a value such as 30d, 12h or 0s", code="InvalidDuration"
     )
 
 
@@ -94,8 +94,8 @@ def collect_garbage(
         )
     if not (workspace.is_dir() or target.home.is_dir()):
         raise NotFoundError(
-            f"there is no workspace {workspace} and no state directory {target.home}; check"
-            " --workspace and --home",
+            f"there is no workspace {workspace} and no state directory {target.home}",
+            hint="check --workspace and --home",
             code="NothingToCollect",
         )
     collector = _Collector(

@@ -49,13 +49,16 @@ def parse_subjects(values: Iterable[object]) -> list[str]:
         text = str(whole).strip()
         if not (is_name and 0 < len(text) <= MAX_LENGTH and text.isprintable()):
             raise InvalidInputError(
-                f"subject {number} is invalid; use an integer, or a text of 1 to {MAX_LENGTH:,}"
-                " characters without control characters",
+                f"subject {number} is invalid",
+                hint=f"use an integer, or a text of 1 to {MAX_LENGTH:,} characters without control"
+                " characters",
                 code="InvalidSubject",
             )
         subjects.append(text)
     if not subjects:
-        raise InvalidInputError("no subjects were given; name at least one", code="NoSubjects")
+        raise InvalidInputError(
+            "no subjects were given", hint="name at least one", code="NoSubjects"
+        )
     return subjects
 
 
@@ -84,8 +87,8 @@ def reapply(erasure: Erasure) -> ErasureReceipt:
     if not erasures:
         where = f", and so is its copy in {copy.title}" if copy else ""
         raise InvalidInputError(
-            f"the ledger's erasure list is empty{where}; specify the location of the copy with"
-            f" --list or {LIST_VARIABLE}",
+            f"the ledger's erasure list is empty{where}",
+            hint=f"specify the location of the copy with --list or {LIST_VARIABLE}",
             code="ErasureListEmpty",
         )
     return _run(replace(erasure, subjects=(), erasures=erasures), "reapply")
@@ -152,8 +155,8 @@ def _require_installation(erasure: Erasure) -> None:
     home = erasure.target.home
     if not (choose_installation(erasure.target).exists() or erasure.workspace.exists()):
         raise LedgerError(
-            f"there is no state directory {home.resolve()} and no workspace; add -n NAMESPACE for"
-            " a cluster, or specify the state directory with --home",
+            f"there is no state directory {home.resolve()} and no workspace",
+            hint="add -n NAMESPACE for a cluster, or specify the state directory with --home",
             code="LedgerNotFound",
         )
 

@@ -18,7 +18,8 @@ def parse_moment(value: datetime | str | None) -> int | None:
         )
     except ValueError:
         raise InvalidInputError(
-            f"{value!r} is not a time; use ISO 8601, such as 2026-03-01T12:00:00Z",
+            f"{value!r} is not a time",
+            hint="use ISO 8601, such as 2026-03-01T12:00:00Z",
             code="InvalidValue",
         ) from None
 
@@ -29,7 +30,8 @@ def parse_length(value: timedelta | str) -> int:
         length: timedelta = parse_duration(value if isinstance(value, timedelta) else str(value))
     except (ValueError, OverflowError):
         raise InvalidInputError(
-            f"{value!r} is not a duration; use a value such as 90s, 12h or 7d",
+            f"{value!r} is not a duration",
+            hint="use a value such as 90s, 12h or 7d",
             code="InvalidDuration",
         ) from None
     return length // MICROSECOND

@@ -85,8 +85,8 @@ def allow_entity(target: Target, url: str, name: str, value: Any) -> None:
     with open_target_store(target, url) as store:
         if not store.allow(name, _to_text(value)):
             raise NotFoundError(
-                f"this {name} was not erased from {store.address}; use the same key name and value "
-                "as for the erasure",
+                f"this {name} was not erased from {store.address}",
+                hint="use the same key name and value as for the erasure",
                 code="ErasureNotFound",
             )
 
@@ -95,8 +95,8 @@ def _list_filled(store: OnlineStore) -> list[ViewStatus]:
     if stored := store.list_views():
         return stored
     raise NotFoundError(
-        f"the online store {store.address} is empty; run `sluice features fill`, or add -n "
-        "NAMESPACE for a cluster",
+        f"the online store {store.address} is empty",
+        hint="run `sluice features fill`, or add -n NAMESPACE for a cluster",
         code="ViewNotFound",
     )
 
@@ -156,5 +156,7 @@ def _build_key_error(given: str, stored: list[ViewStatus]) -> NotFoundError:
 
 def _build_type_error(name: str, kind: str) -> InvalidInputError:
     return InvalidInputError(
-        f"the key {name} has the type {kind}; specify a value of that type", code="KeyTypeMismatch"
+        f"the key {name} has the type {kind}",
+        hint="specify a value of that type",
+        code="KeyTypeMismatch",
     )

@@ -33,7 +33,7 @@ def export_features(scope: Scope, folder: Path) -> dict[str, Path]:
     views = list_project_views(project, file.parent)
     if not views:
         raise NotFoundError(
-            f"{file} has no feature views; define them under `views`", code="ViewNotFound"
+            f"{file} has no feature views", hint="define them under `views`", code="ViewNotFound"
         )
     with open_optional_store(scope.target, scope.store) as store:
         listed = read_target_erasures(scope.target, store)

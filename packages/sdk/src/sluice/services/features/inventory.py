@@ -194,8 +194,8 @@ class ModelReader:
                 file = download(f"{source.rstrip('/')}/{MANIFEST}", self._registry.uri, folder)
             except Exception as error:  # each store's client has its own errors
                 raise UnknownModelError(
-                    f"{source}: the package cannot be downloaded: {error}; check its URL and the "
-                    "credentials of the store",
+                    f"{source}: the package cannot be downloaded: {error}",
+                    hint="check its URL and the credentials of the store",
                     code="DownloadFailed",
                 ) from error
             return VIEWS in read_manifest(file.parent).files

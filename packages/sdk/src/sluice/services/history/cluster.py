@@ -44,8 +44,9 @@ def _errors_for_users(namespace: str) -> Iterator[None]:
         yield
     except UnavailableError as error:
         raise UnavailableError(
-            f"{error}; check that `kubectl get rrun --namespace {namespace}` works, or select"
-            " another cluster with --kubeconfig or --context",
+            f"{error}",
+            hint=f"check that `kubectl get rrun --namespace {namespace}` works, or select another"
+            " cluster with --kubeconfig or --context",
             code=error.code,
         ) from error
     except ForbiddenError as error:

@@ -131,8 +131,8 @@ def _check_complete(run: Plain, path: Path) -> None:
     spec, metadata = run.get("spec") or {}, run.get("metadata") or {}
     if "deployment" not in spec or "attempt" not in spec or "name" not in metadata:
         raise SpecError(
-            f"{path}: a RolloutRun lacks metadata.name, spec.deployment or spec.attempt; export it"
-            " with `kubectl get rrun NAME -o yaml`",
+            f"{path}: a RolloutRun lacks metadata.name, spec.deployment or spec.attempt",
+            hint="export it with `kubectl get rrun NAME -o yaml`",
             code="InvalidRolloutRun",
         )
 

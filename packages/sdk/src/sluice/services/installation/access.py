@@ -108,7 +108,7 @@ class Access(ABC):
         """
         self.select(namespace)
         if name and not _NAME.fullmatch(name):  # in a URL, it could address another object
-            raise NotFoundError(f"there is no {right.kind.kind} {name!r}; check the address")
+            raise NotFoundError(f"there is no {right.kind.kind} {name!r}", hint="check the address")
         return "" if self._has_right(right, namespace, name) else format_denial([right], namespace)
 
     def authenticate(self) -> str:

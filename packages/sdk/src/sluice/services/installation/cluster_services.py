@@ -91,7 +91,8 @@ def check_namespace(name: str) -> None:
     """Raise `ClusterError` if a name is not valid for a namespace."""
     if not _NAMESPACE.fullmatch(name):
         raise ClusterError(
-            f"{name!r} is not a valid namespace name; use lower-case letters, digits and hyphens",
+            f"{name!r} is not a valid namespace name",
+            hint="use lower-case letters, digits and hyphens",
             code="InvalidName",
         )
 
@@ -293,7 +294,7 @@ class ClusterServices:
             if error.code != "NoReadyPod":
                 raise
             raise UnavailableError(
-                f"{error}; run `{self._doctor}` to see why", code=error.code
+                f"{error}", hint=f"run `{self._doctor}` to see why", code=error.code
             ) from error
         self._forwards[key] = self._resources.enter_context(closing(forward))
         self._resources.enter_context(PROXY_BYPASS)
@@ -315,8 +316,8 @@ class ClusterServices:
         if found := self.api.get(SERVICE, namespace, name):
             return found
         raise ClusterError(
-            f"there is no Service {name} in namespace {namespace}; check that this component is"
-            f" installed with `{self._doctor}`",
+            f"there is no Service {name} in namespace {namespace}",
+            hint=f"check that this component is installed with `{self._doctor}`",
             code="ServiceNotFound",
         )
 
@@ -333,8 +334,8 @@ class ClusterServices:
             if error.code != "Forbidden":
                 raise
             raise ForbiddenError(
-                f"you may not list the Services in {self.place}; check -n and --context, or request"
-                " this permission",
+                f"you may not list the Services in {self.place}",
+                hint="check -n and --context, or request this permission",
                 code=error.code,
             ) from error
 
@@ -361,15 +362,15 @@ class ClusterServices:
         if token := self._read_secret(secret, f"{_LEDGER_TOKEN} to its {key}").get(key):
             return token
         raise ClusterError(
-            f"there is no key {key} in the Secret {secret} in {self.place}; set {_LEDGER_TOKEN} to"
-            " a token of the ledger",
+            f"there is no key {key} in the Secret {secret} in {self.place}",
+            hint=f"set {_LEDGER_TOKEN} to a token of the ledger",
             code="LedgerTokenNotFound",
         )
 
     def _lacks(self, component: str) -> ClusterError:
         return ClusterError(
-            f"the installation in {self.place} has no {component}; enable it in the Helm values, or"
-            f" run `{self._doctor}` to see what is installed",
+            f"the installation in {self.place} has no {component}",
+            hint=f"enable it in the Helm values, or run `{self._doctor}` to see what is installed",
             code="ComponentNotInstalled",
         )
 
@@ -380,8 +381,8 @@ class ClusterServices:
             if error.code != "Forbidden":
                 raise
             raise ForbiddenError(
-                f"you may not read the Secret {name} in {self.place}; request this permission, or"
-                f" set {instead}",
+                f"you may not read the Secret {name} in {self.place}",
+                hint=f"request this permission, or set {instead}",
                 code="SecretForbidden",
             ) from error
         return {key: b64decode(text).decode(errors="replace").strip() for key, text in data.items()}
@@ -437,7 +438,7 @@ class _DirectServices(ClusterServices):
         if url and (not served or self.namespace in served):
             return url
         raise ClusterError(
-            f"this console is not connected to the {component} of {self.place}; if there is one,"
-            f" run `sluice console -n {self.namespace}` on your machine",
+            f"this console is not connected to the {component} of {self.place}",
+            hint=f"if there is one, run `sluice console -n {self.namespace}` on your machine",
             code="ComponentNotInstalled",
         )

@@ -56,8 +56,8 @@ def check_records(api: KubernetesApi, namespace: str, wanted: Sequence[Governanc
             _check_unchanged(api, namespace, one)
         if isinstance(one, ModelApproval) and _lasts_too_long(one):
             raise SpecError(
-                f"{one.metadata.name}: spec.expires: an Override lasts at most 24 hours; use an"
-                " earlier time",
+                f"{one.metadata.name}: spec.expires: an Override lasts at most 24 hours",
+                hint="use an earlier time",
                 code="OverrideTooLong",
             )
 
@@ -75,7 +75,8 @@ def _check_unchanged(api: KubernetesApi, namespace: str, record: Record) -> None
     if found is not None and type(record.spec).model_validate(found["spec"]) != record.spec:
         raise SpecError(
             f"{record.metadata.name}: this {record.kind} exists with another spec, and is"
-            " immutable; use a new name",
+            " immutable",
+            hint="use a new name",
             code="ImmutableObject",
         )
 

@@ -40,8 +40,8 @@ def open_home(folder: Path) -> Home:
             if not needs_migration(folder):  # another command has just migrated it
                 return home
             raise ExternalError(
-                f"{folder}: an older version of Sluice is running in this state directory; run"
-                " `sluice down`, then `sluice up`",
+                f"{folder}: an older version of Sluice is running in this state directory",
+                hint="run `sluice down`, then `sluice up`",
                 code="OldVersionRunning",
             ) from error
     return home

@@ -44,8 +44,9 @@ def open_target_ledger(target: Target, role: str) -> Iterator[Ledger]:
     """
     if not choose_installation(target).has_ledger():
         raise LedgerError(
-            f"there is no ledger in {target.home}; deploy a model first, specify the state"
-            " directory with `Client(home=...)`, or use `Client(namespace=...)` for a cluster",
+            f"there is no ledger in {target.home}",
+            hint="deploy a model first, specify the state directory with `Client(home=...)`, or"
+            " use `Client(namespace=...)` for a cluster",
             code="LedgerNotFound",
         )
     with open_named_ledger(target, None, role) as ledger:

@@ -9,7 +9,7 @@ def require_ledger_file(url: str, setting: str) -> None:
     file = find_sqlite_file(url)
     if file and not file.exists():
         raise LedgerError(
-            f"there is no ledger at {file.resolve()}; check the path in {setting}, or omit"
-            f" {setting} to use the installation's ledger",
+            f"there is no ledger at {file.resolve()}",
+            hint=f"check the path in {setting}, or omit {setting} to use the installation's ledger",
             code="LedgerNotFound",
         )

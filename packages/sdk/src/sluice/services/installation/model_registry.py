@@ -48,8 +48,8 @@ def open_workspace(workspace: Path) -> Any:
     store = sqlite_file(uri)
     if store is None or not store.exists():
         raise ModelNotFoundError(
-            f"{workspace}: no model has been trained in this workspace; run `sluice train`, check"
-            " --workspace, or add -n NAMESPACE for a cluster",
+            f"{workspace}: no model has been trained in this workspace",
+            hint="run `sluice train`, check --workspace, or add -n NAMESPACE for a cluster",
             code="EmptyWorkspace",
         )
     return connect(uri)
@@ -64,22 +64,22 @@ def build_resolver(uri: str) -> Resolve:
         named = parse_version(revision.uri)
         if named is None:
             raise ModelNotFoundError(
-                f"{revision.name}: {revision.uri!r} does not specify a version; use"
-                " models:/NAME/NUMBER",
+                f"{revision.name}: {revision.uri!r} does not specify a version",
+                hint="use models:/NAME/NUMBER",
                 code="InvalidModelUri",
             )
         version = version_by_number(connect(uri), named.name, named.version)
         if version is None:
             raise ModelNotFoundError(
-                f"{revision.name}: {uri} has no version {named.version} of {named.name}; run"
-                " `sluice train`, or check --workspace",
+                f"{revision.name}: {uri} has no version {named.version} of {named.name}",
+                hint="run `sluice train`, or check --workspace",
                 code="ModelVersionNotFound",
             )
         try:
             with advise_repair(version, uri):
                 return ModelPackage.open(folder_of(version), version.digest or None).folder
         except PackageError as error:
-            raise ModelNotFoundError(f"{revision.name}: {error}", code=error.code) from error
+            raise ModelNotFoundError.wrap(error, f"{revision.name}: ") from error
 
     return resolve
 
@@ -138,14 +138,14 @@ class WorkspaceRegistry:
         store = sqlite_file(self._uri)
         if store is not None and not store.exists():
             raise RegistryError(
-                f"{store.parent}: no model has been trained in this workspace; run `sluice train`,"
-                " or check the --workspace of `sluice up`",
+                f"{store.parent}: no model has been trained in this workspace",
+                hint="run `sluice train`, or check the --workspace of `sluice up`",
                 code="EmptyWorkspace",
             )
         try:
             self._client = self._client or connect(self._uri)
         except RegistrationError as error:
-            raise RegistryError(str(error), code=error.code) from error
+            raise RegistryError.wrap(error) from error
         from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
 
         try:
@@ -154,4 +154,4 @@ class WorkspaceRegistry:
             kind = NotRegisteredError if error.error_code in NOT_FOUND_CODES else RegistryError
             raise kind(f"{self._uri}: {error.message}") from error
         except RegistrationError as error:
-            raise RegistryRefusedError(str(error), code=error.code) from error
+            raise RegistryRefusedError.wrap(error) from error

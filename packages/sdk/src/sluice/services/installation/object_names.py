@@ -24,5 +24,7 @@ def parse_object_name(name: str) -> tuple[TemplateKind | Kind | None, str]:
     kind, _, plain = name.rpartition("/")
     if kind.lower() not in {"", DEPLOYMENT, *_OTHERS}:
         known = ", ".join((DEPLOYMENT, *_OTHERS))
-        raise SpecError(f"{name}: unknown kind {kind!r}; use one of {known}", code="UnknownKind")
+        raise SpecError(
+            f"{name}: unknown kind {kind!r}", hint=f"use one of {known}", code="UnknownKind"
+        )
     return _OTHERS.get(kind.lower()), plain

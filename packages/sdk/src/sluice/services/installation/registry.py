@@ -66,8 +66,9 @@ class Registry:
         """
         if self.target.backends and not _MODEL.fullmatch(uri):
             raise ModelNotFoundError(
-                f"{hide_passwords(uri)} is not in the model registry, so this console does not read"
-                " its package; run `sluice console` on your machine to use your own credentials",
+                f"{hide_passwords(uri)} is not in the model registry, so this console does not"
+                " read its package",
+                hint="run `sluice console` on your machine to use your own credentials",
                 code="InvalidModelUri",
             )
 
@@ -80,7 +81,8 @@ class Registry:
         named = _MODEL.fullmatch(uri)
         if named is None:
             raise ModelNotFoundError(
-                f"{uri}: invalid model URI; use models:/NAME/NUMBER or models:/NAME@ALIAS",
+                f"{uri}: invalid model URI",
+                hint="use models:/NAME/NUMBER or models:/NAME@ALIAS",
                 code="InvalidModelUri",
             )
         find = version_by_alias if named["alias"] else version_by_number

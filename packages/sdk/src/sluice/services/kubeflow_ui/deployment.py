@@ -72,8 +72,8 @@ def _change_model(cluster: KubernetesClient, existing: Object, release: Release)
     if not current["uri"].startswith(f"models:/{version.name}/"):
         raise ProjectError(
             f"{version.uri} is registered but not deployed, because the ModelDeployment"
-            f" {name_of(existing)} specifies {current['uri']}; edit its `spec.model`, or use"
-            " another model name",
+            f" {name_of(existing)} specifies {current['uri']}",
+            hint="edit its `spec.model`, or use another model name",
             code="DeploymentHasAnotherModel",
         )
     # A digest that the owner did not ask for would block the owner's next change of the URI.

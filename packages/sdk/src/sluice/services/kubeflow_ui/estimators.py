@@ -46,8 +46,8 @@ def require_estimator_name(name: str) -> None:
     """
     if name not in {AUTO, *SHORT_NAMES} and not _CLASS_NAME.fullmatch(name):
         raise ProjectError(
-            f"estimator: {name!r} is unknown; use {', '.join([AUTO, *SHORT_NAMES])}, or a class"
-            " such as sklearn.svm.SVC",
+            f"estimator: {name!r} is unknown",
+            hint=f"use {', '.join([AUTO, *SHORT_NAMES])}, or a class such as sklearn.svm.SVC",
             code="EstimatorNotFound",
         )
 

@@ -29,8 +29,8 @@ def parse_settings(field: str, text: str, example: str) -> dict[str, Any]:
     # YAML reads `C=1` and `C:1` as keys without a value.
     if not isinstance(values, dict) or not all(str(key).isidentifier() for key in values):
         raise ProjectError(
-            f"{field}: cannot parse {hide_passwords(text)!r}; write pairs such as `{example}`, with"
-            " a space after each colon",
+            f"{field}: cannot parse {hide_passwords(text)!r}",
+            hint=f"write pairs such as `{example}`, with a space after each colon",
             code="InvalidFormField",
         )
     root = yaml.compose(mapping, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
@@ -73,8 +73,8 @@ def require_reachable(field: str, address: str) -> None:
     """
     if "://" not in address and not Path(address).is_absolute():
         raise ProjectError(
-            f"{field}: {address!r} is not an address that the cluster can access; use the object"
-            " store and enter s3://BUCKET/KEY",
+            f"{field}: {address!r} is not an address that the cluster can access",
+            hint="use the object store and enter s3://BUCKET/KEY",
             code="LocalPathInCluster",
         )
 
@@ -88,7 +88,8 @@ def require_variables(names: tuple[str, ...]) -> None:
     for name in names:
         if not os.environ.get(name) and name not in KAFKA_VARIABLES:
             raise SecretError(
-                f"the source needs the variable {name}; add it to the Secret sluice-pipeline and to"
-                " the Helm value kfp.pipelines.sourceVariables",
+                f"the source needs the variable {name}",
+                hint="add it to the Secret sluice-pipeline and to the Helm value"
+                " kfp.pipelines.sourceVariables",
                 code="MissingVariable",
             )

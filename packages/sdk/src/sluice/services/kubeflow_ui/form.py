@@ -155,7 +155,8 @@ def _download(address: str) -> str:
     files = open_files("", parse_source(address, ""))
     if len(files) > 1 or files[0].size > _LONGEST_FILE:
         raise ProjectError(
-            f"project_file: {address} is not a project file; enter a table in the field `source`",
+            f"project_file: {address} is not a project file",
+            hint="enter a table in the field `source`",
             code="InvalidFormField",
         )
     with files[0].open() as stream:
@@ -164,7 +165,9 @@ def _download(address: str) -> str:
         return content.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         raise ProjectError(
-            f"project_file: {address} is not UTF-8 text; save it as UTF-8", code="EncodingMismatch"
+            f"project_file: {address} is not UTF-8 text",
+            hint="save it as UTF-8",
+            code="EncodingMismatch",
         ) from error
 
 
@@ -181,7 +184,7 @@ def _load(text: str) -> Project:
 def _require_supported(key: str, value: object) -> None:
     if value:
         raise ProjectError(
-            f"project_file: this pipeline does not support `{key}`; remove it, or train with"
-            " `sluice train --cluster`",
+            f"project_file: this pipeline does not support `{key}`",
+            hint="remove it, or train with `sluice train --cluster`",
             code="UnsupportedInForm",
         )

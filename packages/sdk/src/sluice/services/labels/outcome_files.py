@@ -123,7 +123,8 @@ def _parse_event(line: TableRow) -> KpiEvent:
     value = parse_number(text := line.cells["value"])
     if value is None:
         raise LedgerError(
-            f"{line.location}: value {text!r} is not a number; use a format such as 12.5",
+            f"{line.location}: value {text!r} is not a number",
+            hint="use a format such as 12.5",
             code="InvalidNumber",
         )
     return KpiEvent(
@@ -148,8 +149,8 @@ def _parse_id(line: TableRow, column: str) -> str:
     text = line.cells[column]
     if _ROUNDED.fullmatch(text):
         raise LedgerError(
-            f"{line.location}: {column} is {text!r}, a long number that a spreadsheet has rounded;"
-            " import that column as text, or use the original file (nothing was submitted)",
+            f"{line.location}: {column} is {text!r}, a long number that a spreadsheet has rounded",
+            hint="import that column as text, or use the original file (nothing was submitted)",
             code="RoundedId",
         )
     return text
@@ -193,8 +194,8 @@ def _parse_row(line: TableRow) -> int:
     whole = _WHOLE_NUMBER.fullmatch(text)
     if whole is None or int(whole[1]) > MAX_ROW:
         raise LedgerError(
-            f"{line.location}: row {text!r} is not a valid index; use the row's zero-based position"
-            " in its request, or leave it empty",
+            f"{line.location}: row {text!r} is not a valid index",
+            hint="use the row's zero-based position in its request, or leave it empty",
             code="InvalidRowIndex",
         )
     return int(whole[1])
@@ -265,7 +266,8 @@ def _check_one_label_per_row(labels: Iterable[LocatedRecord[Label]]) -> None:
             line = other.location.rpartition(":")[2]
             raise LedgerError(
                 f"{one.location}: {format_request_row(one.record)} is {label!r} here and"
-                f" {before!r} in line {line}; keep only the correct line (nothing was submitted)",
+                f" {before!r} in line {line}",
+                hint="keep only the correct line (nothing was submitted)",
                 code="ConflictingLabels",
             )
 

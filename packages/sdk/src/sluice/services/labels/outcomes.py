@@ -51,8 +51,9 @@ def build_labels(request_id: Any, label: Any, row: Any, *, correct: bool, by: st
         other = first.setdefault((one.request_id, one.row), one.label)
         if not labels_agree(other, one.label, ()):
             raise InvalidInputError(
-                f"request {one.request_id!r} has the labels {other!r} and {one.label!r}; keep one,"
-                " or pass `row` if the request had several rows (nothing was submitted)",
+                f"request {one.request_id!r} has the labels {other!r} and {one.label!r}",
+                hint="keep one, or pass `row` if the request had several rows (nothing was"
+                " submitted)",
                 code="ConflictingLabels",
             )
     return _require_valid(labels)
@@ -95,8 +96,8 @@ def _pair(request_id: Any, **others: Any) -> list[dict[str, Any]]:
         columns[name] = [given] * len(ids) if values is None else values
         if len(columns[name]) != len(ids):
             raise InvalidInputError(
-                f"`request_id` has {len(ids):,} values, but `{name}` has {len(columns[name]):,};"
-                " pass one value for each request",
+                f"`request_id` has {len(ids):,} values, but `{name}` has {len(columns[name]):,}",
+                hint="pass one value for each request",
                 code="LengthMismatch",
             )
     plain = {name: [_to_plain(one, name) for one in some] for name, some in columns.items()}
@@ -128,8 +129,8 @@ def _to_list(values: Any, name: str) -> list[Any] | None:
     dimensions = len(getattr(values, "shape", (0,)))
     if isinstance(values, Mapping | AbstractSet) or dimensions > 1:
         raise InvalidInputError(
-            f"`{name}` is a {type(values).__name__}; pass one value, or a list, a one-dimensional"
-            " array or a Series",
+            f"`{name}` is a {type(values).__name__}",
+            hint="pass one value, or a list, a one-dimensional array or a Series",
             code="InvalidValue",
         )
     is_sequence = (
@@ -156,8 +157,8 @@ def _align(ids: Any, values: Any, name: str) -> Any:
     else:
         return values.loc[ids.index]
     raise InvalidInputError(
-        f"the indexes of `request_id` and `{name}` differ, and {problem}; give both the same index,"
-        f" or pass `{name}.to_numpy()` to match them by position",
+        f"the indexes of `request_id` and `{name}` differ, and {problem}",
+        hint=f"give both the same index, or pass `{name}.to_numpy()` to match them by position",
         code="IndexMismatch",
     )
 
@@ -165,8 +166,8 @@ def _align(ids: Any, values: Any, name: str) -> Any:
 def _format_id(value: Any, name: str) -> str:
     if isinstance(value, float) and abs(value) >= _EXACT_FLOAT:
         raise InvalidInputError(
-            f"`{name}` is {value!r}, a long number that has been rounded to a float; read that"
-            " column as text (nothing was submitted)",
+            f"`{name}` is {value!r}, a long number that has been rounded to a float",
+            hint="read that column as text (nothing was submitted)",
             code="RoundedId",
         )
     return canonical_text(value)

@@ -82,7 +82,8 @@ class TableRow:
         """
         for name in (name for name in columns if not self.cells[name]):
             raise LedgerError(
-                f"{self.location}: {name} is empty; fill it in, or remove the line",
+                f"{self.location}: {name} is empty",
+                hint="fill it in, or remove the line",
                 code="EmptyValue",
             )
 
@@ -118,7 +119,7 @@ def _translate(error: SourceError, path: str | Path) -> LedgerError:
         case "NotATable":
             return LedgerError(str(error), code="UnsupportedFileFormat")
         case _:
-            return LedgerError(str(error), code=error.code)
+            return LedgerError.wrap(error)
 
 
 def _check_encoding(encoding: str | None) -> None:
@@ -126,14 +127,16 @@ def _check_encoding(encoding: str | None) -> None:
         "".encode(encoding or "utf-8")
     except LookupError:
         raise LedgerError(
-            f"--encoding {encoding}: unknown encoding; use a name such as cp1252",
+            f"--encoding {encoding}: unknown encoding",
+            hint="use a name such as cp1252",
             code="UnknownEncoding",
         ) from None
 
 
 def _refuse_size(path: str | Path) -> LedgerError:
     return LedgerError(
-        f"{path}: the file is larger than {MAX_BYTES >> 20} MiB; split it into several files",
+        f"{path}: the file is larger than {MAX_BYTES >> 20} MiB",
+        hint="split it into several files",
         code="FileTooLarge",
     )
 
@@ -154,8 +157,8 @@ def _open_files(path: str) -> Iterator[list[TableFile]]:
     if state.st_size > len(content):
         last = content.count(b"\n") + 1
         raise LedgerError(
-            f"{path}:{last}: the file is still being written; submit it once it is complete"
-            " (nothing was submitted)",
+            f"{path}:{last}: the file is still being written",
+            hint="submit it once it is complete (nothing was submitted)",
             code="FileStillWritten",
         )
     modified = state.st_mtime_ns if stat.S_ISREG(state.st_mode) else 0
@@ -216,7 +219,8 @@ def _decode(file: TableFile, encoding: str | None) -> tuple[str, bool]:
         if name.startswith("utf-8"):
             return _JOINTS.sub("", content.decode(name, "replace")), True
         raise LedgerError(
-            f"{file.name}: cannot be read as {name} ({error}); save it as UTF-8",
+            f"{file.name}: cannot be read as {name} ({error})",
+            hint="save it as UTF-8",
             code="InvalidEncoding",
         ) from None
 
@@ -238,8 +242,8 @@ def _read_records(
     for name, column in zip(names, table.columns, strict=True):
         if not has_text(column.type):
             raise LedgerError(
-                f"{file.name}: the column {name} contains lists, records or bytes; use one number"
-                " or string in each cell",
+                f"{file.name}: the column {name} contains lists, records or bytes",
+                hint="use one number or string in each cell",
                 code="UnsupportedColumnType",
             )
     parser = _RowParser(file, columns, names, ",")
@@ -298,8 +302,8 @@ class _RowParser:
         location = f"{self._name}:{number}"
         if any(map(str.strip, cells[self._width :])):
             raise LedgerError(
-                f"{location}: the row has more values than the header has columns; quote any value"
-                " that contains a comma",
+                f"{location}: the row has more values than the header has columns",
+                hint="quote any value that contains a comma",
                 code="TooManyValues",
             )
         values = {name: self._select(location, name, cells) for name in self._places}
@@ -307,8 +311,9 @@ class _RowParser:
         row.require_values(self._filled)
         if fold_name(text := values[self._id]) in self._header_words:  # its columns may differ
             raise LedgerError(
-                f"{location}: {self._id} is {text!r}, which is a column name, not an ID; remove the"
-                " line, or submit concatenated files separately (nothing was submitted)",
+                f"{location}: {self._id} is {text!r}, which is a column name, not an ID",
+                hint="remove the line, or submit concatenated files separately (nothing was"
+                " submitted)",
                 code="RepeatedHeader",
             )
         return row
@@ -317,15 +322,16 @@ class _RowParser:
         found = {cells[place].strip() for place in self._places[name] if place < len(cells)}
         if len(found) > 1:  # a join can repeat a column
             raise LedgerError(
-                f"{location}: the column {name} appears twice with different values; rename or"
-                " remove one",
+                f"{location}: the column {name} appears twice with different values",
+                hint="rename or remove one",
                 code="DuplicateColumn",
             )
         text = found.pop() if found else self._defaults[name]
         if self._is_damaged and "\N{REPLACEMENT CHARACTER}" in text:
             raise LedgerError(
-                f"{location}: {name} cannot be read as UTF-8; save the file as UTF-8, or specify"
-                " its encoding, for example --encoding cp1252",
+                f"{location}: {name} cannot be read as UTF-8",
+                hint="save the file as UTF-8, or specify its encoding, for example --encoding"
+                " cp1252",
                 code="InvalidEncoding",
             )
         return text
@@ -358,7 +364,8 @@ def _refuse_open_point(rows: Iterable[TableRow], column: str) -> None:
         if _OPEN_POINT.fullmatch(text := row.cells[column]):
             raise LedgerError(
                 f"{row.location}: {column} {text!r} is ambiguous, because it could mean"
-                f" {text.replace('.', '')} or {text}; use one decimal separator throughout the file"
-                " and no thousands separators (nothing was submitted)",
+                f" {text.replace('.', '')} or {text}",
+                hint="use one decimal separator throughout the file and no thousands separators"
+                " (nothing was submitted)",
                 code="AmbiguousNumber",
             )

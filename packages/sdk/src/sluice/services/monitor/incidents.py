@@ -169,7 +169,9 @@ def record_action(
         SpecError: The reason is missing or too long, or the incident does not accept the action.
     """
     if verb == IncidentVerb.NOTE and not reason.strip():
-        raise SpecError(f"{name}: a note needs text; pass it with {option}", code="MissingOption")
+        raise SpecError(
+            f"{name}: a note needs text", hint=f"pass it with {option}", code="MissingOption"
+        )
     reason = os.fsencode(reason).decode(errors="backslashreplace")
     if len(reason) > MAX_REASON:
         raise SpecError(
@@ -214,7 +216,7 @@ def append_action(
                 f"{error}; the role sluice-releaser grants this permission", code=error.code
             ) from error
     raise ConflictError(
-        f"{name}: the action was not recorded because of concurrent updates; try again"
+        f"{name}: the action was not recorded because of concurrent updates", hint="try again"
     )
 
 

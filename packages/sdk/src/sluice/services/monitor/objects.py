@@ -31,8 +31,8 @@ def parse_object(kind: type[Parsed], body: Object) -> Parsed:
         first = error.errors()[0]
         subject = f"{kind.__name__} {name_of(body)}" if "metadata" in body else kind.__name__
         raise DamagedError(
-            f"{subject}: {'.'.join(map(str, first['loc']))}: {first['msg']};"
-            " correct the object, or use the version of Sluice that wrote it",
+            f"{subject}: {'.'.join(map(str, first['loc']))}: {first['msg']}",
+            hint="correct the object, or use the version of Sluice that wrote it",
             code="InvalidObject",
         ) from error
 

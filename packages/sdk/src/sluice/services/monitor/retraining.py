@@ -80,8 +80,8 @@ def request_run(
     if not deployment["spec"].get("retraining"):
         example = choose_installation(target).retraining_example
         raise SpecError(
-            f"{name}: retraining is not configured for this deployment; add `retraining:"
-            f" {{{example}}}` to its spec, and apply it again",
+            f"{name}: retraining is not configured for this deployment",
+            hint=f"add `retraining: {{{example}}}` to its spec, and apply it again",
             code="RetrainingNotConfigured",
         )
     try:

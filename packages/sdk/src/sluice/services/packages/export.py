@@ -17,7 +17,8 @@ def export_model(model: str, to: Path | None, registry: Registry) -> tuple[str, 
     """Export a package folder or a registered version, and return its exact URI and the bundle."""
     if not model:
         raise ExportError(
-            "no model specified; pass a package folder or models:/NAME/NUMBER",
+            "no model specified",
+            hint="pass a package folder or models:/NAME/NUMBER",
             code="MissingArgument",
         )
     if registry.installation:
@@ -32,7 +33,7 @@ def export_package(package: ModelPackage, uri: str, to: Path | None) -> EdgeBund
     try:
         return export_edge(package, to or Path(name_bundle(_find_name(uri, package))))
     except ExportError as error:
-        raise ExportError(f"{uri}: {error}", code=error.code) from error
+        raise ExportError.wrap(error, f"{uri}: ") from error
 
 
 def describe_bundle(uri: str, bundle: EdgeBundle) -> list[str]:

@@ -214,12 +214,15 @@ def _prepare_folder(options: ImportSettings) -> Path:
     parent = to.absolute().parent if to else options.workspace / "packages"
     if parent.resolve().is_relative_to(Path(options.model).resolve()):
         raise ModelImportError(
-            f"{parent}: the output folder is inside the model; choose another one with --to",
+            f"{parent}: the output folder is inside the model",
+            hint="choose another one with --to",
             code="OutputInsideModel",
         )
     if to and to.exists() and any(to.iterdir()) and not (to / MANIFEST).exists():
         raise ModelImportError(
-            f"{to}: the folder is not empty; choose a new one with --to", code="FolderNotEmpty"
+            f"{to}: the folder is not empty",
+            hint="choose a new one with --to",
+            code="FolderNotEmpty",
         )
     if to is None:
         make_workspace(options.workspace)
@@ -236,8 +239,8 @@ def _keep(package: ModelPackage, options: ImportSettings) -> ModelPackage:
     kept = ModelPackage.open(to)
     if kept.digest != package.digest:
         raise ModelImportError(
-            f"{to}: the folder contains a different package; remove it, or choose another folder"
-            " with --to",
+            f"{to}: the folder contains a different package",
+            hint="remove it, or choose another folder with --to",
             code="FolderNotEmpty",
         )
     return kept

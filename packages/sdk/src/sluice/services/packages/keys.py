@@ -49,8 +49,8 @@ def create_key(file: Path, name: str = "", stage: str = "") -> SigningKey:
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError:
         raise SigningError(
-            f"{file}: the file exists, and a key is never overwritten; choose another name, or move"
-            " the old key away",
+            f"{file}: the file exists, and a key is never overwritten",
+            hint="choose another name, or move the old key away",
             code="KeyExists",
         ) from None
     with os.fdopen(descriptor, "w", encoding="ascii") as stream:

@@ -84,7 +84,9 @@ class LoadedModel:
         """
         if probabilities and not self._model.predictor.has_confidence:
             raise InvalidInputError(
-                "the model has no class probabilities; omit `probabilities`", code="NoProbabilities"
+                "the model has no class probabilities",
+                hint="omit `probabilities`",
+                code="NoProbabilities",
             )
         with write_temporarily(frame.assign(**{_POSITION: range(len(frame))})) as file:
             try:
@@ -127,8 +129,8 @@ def drop_reasons(result: pd.DataFrame) -> pd.DataFrame:
     if len(reasons):
         raise InvalidInputError(
             f"{len(reasons):,} of {len(result):,} rows are invalid, first at index"
-            f" {reasons.index[0]}: {reasons.iloc[0]}; correct them, or pass `errors='report'` to"
-            " predict the others",
+            f" {reasons.index[0]}: {reasons.iloc[0]}",
+            hint="correct them, or pass `errors='report'` to predict the others",
             code="InvalidRows",
         )
     return result.drop(columns=REASON)

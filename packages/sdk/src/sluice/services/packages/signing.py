@@ -69,8 +69,8 @@ def _choose_key(file: Path | None) -> PrivateKey:
     if key := PrivateKey.read(file) if file else find_signing_key():
         return key
     raise SigningError(
-        f"no signing key is configured; specify --key, or set {SIGNING_KEY}. `sluice key create`"
-        " creates a key",
+        "no signing key is configured",
+        hint=f"specify --key, or set {SIGNING_KEY}. `sluice key create` creates a key",
         code="MissingSigningKey",
     )
 

@@ -29,13 +29,14 @@ def parse_label_options(maturity: object, default: object, *, has_labels: bool) 
         return None
     if not has_labels:
         raise SpecError(
-            "a policy without labels does not use --label-maturity or --label-default; omit them",
+            "a policy without labels does not use --label-maturity or --label-default",
+            hint="omit them",
             code="ConflictingArguments",
         )
     if maturity is None:
         raise SpecError(
-            "--label-default requires --label-maturity, the time within which labels arrive; add a"
-            " value such as 60d",
+            "--label-default requires --label-maturity, the time within which labels arrive",
+            hint="add a value such as 60d",
             code="MissingArgument",
         )
     labels = Labels(maturity=_parse_maturity(maturity))
@@ -48,8 +49,8 @@ def _parse_maturity(given: object) -> timedelta:
         if timedelta(seconds=1) <= maturity <= LONGEST:
             return maturity
     raise SpecError(
-        f"--label-maturity must be a duration from 1s to 365d, not {given!r}; use a value such as"
-        " 12h or 60d",
+        f"--label-maturity must be a duration from 1s to 365d, not {given!r}",
+        hint="use a value such as 12h or 60d",
         code="InvalidDuration",
     )
 
@@ -69,8 +70,8 @@ def resolve_default(labels: Labels | None, package: ModelPackage) -> Labels | No
         if _is_same_label(name, labels.default):
             return labels.model_copy(update={"default": name})
     raise SpecError(
-        f"--label-default is {labels.default!r}, which the model cannot predict; use"
-        f" {' or '.join(map(repr, classes)) or 'a number'}",
+        f"--label-default is {labels.default!r}, which the model cannot predict",
+        hint=f"use {' or '.join(map(repr, classes)) or 'a number'}",
         code="InvalidDefaultLabel",
     )
 

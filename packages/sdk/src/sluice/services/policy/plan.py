@@ -82,8 +82,8 @@ def build_plans(
     place = choose_installation(target).open_objects()
     if not found.deployments:
         raise SpecError(
-            f"{source}: the file has no ModelDeployment to plan; add one, or apply its templates"
-            f" with {format_hint(target, 'apply')}",
+            f"{source}: the file has no ModelDeployment to plan",
+            hint=f"add one, or apply its templates with {format_hint(target, 'apply')}",
             code="MissingDeployment",
         )
     warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))

@@ -63,7 +63,7 @@ def _connect_for_registry(target: Target) -> Iterator[ClusterServices]:
             if error.code not in {"NotInstalled", "Forbidden"}:
                 raise
             raise ClusterError(
-                f"{error}; to use another model registry, add --registry", code=error.code
+                f"{error}", hint="to use another model registry, add --registry", code=error.code
             ) from error
         yield installation
 
@@ -81,7 +81,7 @@ def _open_ledger(installation: ClusterServices) -> str:
     except ClusterError as error:
         if error.code not in _OPTIONAL:
             raise ClusterError(
-                f"{error}; to predict without the ledger, add --no-record", code=error.code
+                f"{error}", hint="to predict without the ledger, add --no-record", code=error.code
             ) from error
         warn(f"the batch will not be recorded: {error}")
         return ""

@@ -37,6 +37,7 @@ def measure_in_cluster(
                 raise
             raise SpecError(
                 f"Prometheus has no requests for {revision or deployment.metadata.name} in"
-                f" {installation.place} in the last day; specify the traffic with --rate",
+                f" {installation.place} in the last day",
+                hint="specify the traffic with --rate",
                 code=error.code,
             ) from error

@@ -66,8 +66,8 @@ def measure_baseline(
     who = revision or f"any revision of {deployment.metadata.name}"
     where = access.url_without_password
     raise SpecError(
-        f"Prometheus at {where} has no requests for {who} in the last day; pass --rate instead of"
-        " --prometheus",
+        f"Prometheus at {where} has no requests for {who} in the last day",
+        hint="pass --rate instead of --prometheus",
         code="NoBaselineTraffic",
     )
 
@@ -147,8 +147,8 @@ def _count_requests(period: _Period, question: GateQuery) -> Arm:
         (window,) = evidence.windows("", (asked,))
         if window.error or window.candidate is None:
             raise SpecError(
-                f"the Prometheus query failed: {window.error}; pass --rate and --error-rate instead"
-                " of --prometheus",
+                f"the Prometheus query failed: {window.error}",
+                hint="pass --rate and --error-rate instead of --prometheus",
                 code="PrometheusQueryFailed",
             )
         total, bad = total + window.candidate.total, bad + window.candidate.bad

@@ -60,8 +60,8 @@ def _report_exit() -> Iterator[None]:
         yield
     except (EOFError, ConnectionError) as error:
         raise ExternalError(
-            "a worker process ended unexpectedly, possibly because it ran out of memory; try again"
-            " with a lower --jobs",
+            "a worker process ended unexpectedly, possibly because it ran out of memory",
+            hint="try again with a lower --jobs",
             code="ProcessExited",
         ) from error
 

@@ -30,13 +30,14 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
     """
     if file.suffix.lower() not in {".csv", ".json"}:
         raise LedgerError(
-            f"{file}: unsupported file extension; use .csv for a spreadsheet, or .json for Label"
-            " Studio",
+            f"{file}: unsupported file extension",
+            hint="use .csv for a spreadsheet, or .json for Label Studio",
             code="UnsupportedFileFormat",
         )
     if file.exists():
         raise LedgerError(
-            f"{file} already exists and may contain labels; remove it, or choose another file",
+            f"{file} already exists and may contain labels",
+            hint="remove it, or choose another file",
             code="FileExists",
         )
     rows = queue.read(deployment)[: limit or None]
@@ -62,7 +63,8 @@ def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> P
     config, text = file.with_suffix(".xml"), label_studio.build_config(classes).encode()
     if config.exists() and config.read_bytes() != text:
         raise LedgerError(
-            f"{config} already exists with different content; remove it, or choose another file",
+            f"{config} already exists with different content",
+            hint="remove it, or choose another file",
             code="FileExists",
         )
     write_atomically(config, text)
@@ -84,8 +86,9 @@ def read_labels(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
     given = [one for one in found if one.label]
     if not given:
         raise LedgerError(
-            f"{file}: no labels found in {format_count(len(found), 'row')}; fill in `label` and"
-            " save the file, or export the annotated tasks from Label Studio",
+            f"{file}: no labels found in {format_count(len(found), 'row')}",
+            hint="fill in `label` and save the file, or export the annotated tasks from Label"
+            " Studio",
             code="NoLabels",
         )
     if skipped := len(found) - len(given):

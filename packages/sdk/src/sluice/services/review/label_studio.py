@@ -77,9 +77,9 @@ def read_export(file: Path, by: str) -> list[GivenLabel]:
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         cause = f"no field {error}" if isinstance(error, KeyError) else error
         raise LedgerError(
-            f"{location}: cannot be read ({cause}); label the tasks from `sluice review export`"
-            " with the generated configuration, and export them as JSON or JSON-MIN (nothing was"
-            " submitted)",
+            f"{location}: cannot be read ({cause})",
+            hint="label the tasks from `sluice review export` with the generated configuration,"
+            " and export them as JSON or JSON-MIN (nothing was submitted)",
             code="InvalidLabelStudioExport",
         ) from error
     return labels

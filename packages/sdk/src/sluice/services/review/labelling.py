@@ -136,7 +136,7 @@ class Labeller:
         """
         if not text.strip():
             raise InvalidInputError(
-                "there is no label to save; enter one, or skip the row", code="EmptyLabel"
+                "there is no label to save", hint="enter one, or skip the row", code="EmptyLabel"
             )
         stored = self._read(labelled=True).get(identify_row(row)) if replaces else None
         is_own = stored is not None and (stored.label, stored.labelled_by) == (replaces, self._by)

@@ -37,7 +37,7 @@ def unpack_row(packed: str, location: str) -> ReviewRow:
         return _ROW.validate_json(content)
     except (ValueError, zlib.error):
         raise LedgerError(
-            f"{location}: {FIELD} was modified after `sluice review export`; restore it from the"
-            " exported file (nothing was submitted)",
+            f"{location}: {FIELD} was modified after `sluice review export`",
+            hint="restore it from the exported file (nothing was submitted)",
             code="InvalidRowReference",
         ) from None

@@ -107,7 +107,7 @@ def find_login() -> str:
         return getpass.getuser()
     except (KeyError, OSError):
         raise LedgerError(
-            "this user has no login name; specify the labeller with --by", code="UnknownUser"
+            "this user has no login name", hint="specify the labeller with --by", code="UnknownUser"
         ) from None
 
 

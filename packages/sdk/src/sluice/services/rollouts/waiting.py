@@ -183,7 +183,8 @@ def wait_for_revision(target: Target, name: str, model: Model) -> str:
             return str(found["name"])
     raise RolloutError(
         f"{name}: no action was requested, because the rollout of {_format_model(model)} has not"
-        " started yet; try again shortly",
+        " started yet",
+        hint="try again shortly",
         code="NoRevision",
     )
 
@@ -237,8 +238,9 @@ def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
         raise RolloutError(f"{name}: the deployment was deleted", code="DeploymentDeleted")
     if not choose_installation(target).is_running():
         raise UnavailableError(
-            f"{name}: Sluice is not running, so no requests are served; call `client.up()` to"
-            f" resume. If it stopped unexpectedly, see {target.home / 'logs' / 'controller.log'}",
+            f"{name}: Sluice is not running, so no requests are served",
+            hint="call `client.up()` to resume. If it stopped unexpectedly, see"
+            f" {target.home / 'logs' / 'controller.log'}",
             code="NotRunning",
         )
     return body

@@ -206,7 +206,8 @@ def _run_monitor(
                 stack.enter_context(closing(MetricsServer((LOOPBACK, metrics_port), metrics)))
             except OSError as error:
                 raise ExternalError(
-                    f"--metrics-port {metrics_port}: {error.strerror}; choose a free port",
+                    f"--metrics-port {metrics_port}: {error.strerror}",
+                    hint="choose a free port",
                     code="PortTaken",
                 ) from error
         stop = Event()

@@ -30,8 +30,8 @@ def fill_on_resolve(resolve: Resolve, store_url: str, workspace: Path) -> Resolv
             try:
                 _fill_missing(package, store_url, workspace)
             except (ComponentError, FeatureError) as error:
-                raise ModelNotFoundError(
-                    f"{revision.name}: cannot fill the online store: {error}", code=error.code
+                raise ModelNotFoundError.wrap(
+                    error, f"{revision.name}: cannot fill the online store: "
                 ) from error
         return folder
 

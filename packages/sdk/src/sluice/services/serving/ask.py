@@ -157,8 +157,8 @@ def require_answers(results: Sequence[Result]) -> None:
 def _check_header(option: str, value: str) -> None:
     if value != value.strip() or not value.isprintable():
         raise SluiceError(
-            f"{option} has a control character, or begins or ends with a space; remove it, because"
-            " an HTTP header cannot contain it",
+            f"{option} has a control character, or begins or ends with a space",
+            hint="remove it, because an HTTP header cannot contain it",
             code="InvalidUser" if option == "--user" else "InvalidSubject",
         )
 
@@ -223,7 +223,9 @@ def _parse_typed_inputs(texts: Mapping[str, str], known: ModelMetadata) -> list[
     if unknown := next((name for name in texts if name not in datatypes), None):
         why = "a feature view supplies it" if unknown in known.looked_up else "no such field"
         raise DataError(
-            f"--input {unknown}: {why}; use one of {', '.join(datatypes)}", code="UnknownField"
+            f"--input {unknown}: {why}",
+            hint=f"use one of {', '.join(datatypes)}",
+            code="UnknownField",
         )
     values = {name: _parse_value(name, text, datatypes[name]) for name, text in texts.items()}
     return build_inputs(values, {name: datatypes[name] for name in values})
@@ -237,7 +239,8 @@ def _parse_value(name: str, text: str, datatype: str) -> Any:
     except ValueError:
         kind = _TYPES.get(datatype, ColumnType.FLOAT)
         raise DataError(
-            f"--input {name}: {text!r} is not of type {kind}; correct the value",
+            f"--input {name}: {text!r} is not of type {kind}",
+            hint="correct the value",
             code="TypeMismatch",
         ) from None
 
@@ -266,7 +269,8 @@ def _read_rows(
         columns.append(Column(name=subject, type=ColumnType.STRING, nullable=True, personal=True))
     if not columns:
         raise DataError(
-            f"--input specifies every field, so {table} would not be used; omit one of them",
+            f"--input specifies every field, so {table} would not be used",
+            hint="omit one of them",
             code="ConflictingArguments",
         )
     joins = project.joins if project else ()

@@ -72,8 +72,8 @@ def predict_rows(
     ids = _read_keys(frame, options.id_column, "id_column")
     if options.id_column is not None and (None in ids or len(set(ids)) < len(ids)):
         raise InvalidInputError(
-            f"the column {options.id_column!r} has missing or repeated values; give each row a"
-            " unique ID, or omit `id_column`",
+            f"the column {options.id_column!r} has missing or repeated values",
+            hint="give each row a unique ID, or omit `id_column`",
             code="InvalidId",
         )
     users = _read_keys(frame, options.user_column, "user_column")
@@ -151,8 +151,8 @@ def _read_keys(frame: pd.DataFrame, column: str | None, argument: str) -> list[s
         return [None] * len(frame)
     if column not in frame:
         raise InvalidInputError(
-            f"`{argument}` is {column!r}, but the table has no such column; use one of"
-            f" {', '.join(frame.columns)}",
+            f"`{argument}` is {column!r}, but the table has no such column",
+            hint=f"use one of {', '.join(frame.columns)}",
             code="UnknownColumn",
         )
     keys: list[str | None] = to_text(_to_arrow(frame[column])).to_pylist()
@@ -195,7 +195,8 @@ def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | N
         for key, cell in zip(column.index, found.unreadable.to_pylist(), strict=True):
             if cell is not None:
                 raise InvalidInputError(
-                    f"row {key}: {column.name}: {cell!r} is not of type {wanted}; correct the cell",
+                    f"row {key}: {column.name}: {cell!r} is not of type {wanted}",
+                    hint="correct the cell",
                     code="TypeMismatch",
                 )
         values = found.values.to_pylist()  # noqa: PD011 - not a pandas object
@@ -220,7 +221,8 @@ def _to_arrow(column: "pd.Series[Any]") -> pa.ChunkedArray:
         cells = pa.table({"cells": column.map(str, na_action="ignore")})["cells"]
     if pa.types.is_nested(cells.type):
         raise InvalidInputError(
-            f"the column {column.name!r} contains lists or dicts; use one value in each cell",
+            f"the column {column.name!r} contains lists or dicts",
+            hint="use one value in each cell",
             code="UnsupportedColumnType",
         )
     is_text = pa.types.is_large_string(cells.type) or pa.types.is_null(cells.type)

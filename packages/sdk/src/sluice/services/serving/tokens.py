@@ -88,8 +88,8 @@ def revoke_tokens(
         if not revoked:
             which = "token" if token_id is None else "token with that ID"
             raise SpecError(
-                f"{name}: the client has no {which} in {store.describe()}; see"
-                f" `{target.format_command('token', 'list', name)}`",
+                f"{name}: the client has no {which} in {store.describe()}",
+                hint=f"see `{target.format_command('token', 'list', name)}`",
                 code="TokenNotFound",
             )
         return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)
@@ -135,8 +135,8 @@ def _record_change(target: Target, name: str, record: TokenRecord, change: str) 
 def _require_name(what: str, name: str) -> None:
     if not token_file.CLIENT.fullmatch(name):
         raise SpecError(
-            f"{name!r} is not a valid {what} name; use up to 63 lower-case letters and digits, with"
-            " hyphens between them",
+            f"{name!r} is not a valid {what} name",
+            hint="use up to 63 lower-case letters and digits, with hyphens between them",
             code="InvalidName",
         )
 

@@ -125,7 +125,8 @@ def promote_model(request: PromotionRequest) -> Promotion:
     if request.digest not in {"", stable.digest}:
         raise SpecError(
             f"{name}: the stable model has the digest {stable.digest or 'none'}, not"
-            f" {request.digest}; wait for its rollout, or correct --digest",
+            f" {request.digest}",
+            hint="wait for its rollout, or correct --digest",
             code="DigestMismatch",
         )
     statement = read_statement(source, name, stable.digest)
@@ -162,8 +163,9 @@ def _check_local_destination(site: Site) -> None:
     """Refuse a mistyped path, because a new state directory has no policy that checks anything."""
     if not site.target.home.is_dir():
         raise SpecError(
-            f"{site.target.home}: the destination's state directory does not exist; check the path,"
-            " or create it by applying its GovernancePolicy with `sluice apply --home`",
+            f"{site.target.home}: the destination's state directory does not exist",
+            hint="check the path, or create it by applying its GovernancePolicy with `sluice apply"
+            " --home`",
             code="DestinationNotFound",
         )
     local.check_workspace(site.target.home, site.workspace)
@@ -183,8 +185,8 @@ def _choose_document(request: PromotionRequest, source: Object, current: Object 
     """Return the next stage's ModelDeployment: the given one, the existing one, or a copy."""
     if current and current["metadata"]["uid"] == source["metadata"]["uid"]:
         raise SpecError(
-            f"{request.name}: the destination is the stage that the model comes from; choose"
-            " another one",
+            f"{request.name}: the destination is the stage that the model comes from",
+            hint="choose another one",
             code="SameStage",
         )
     written = request.to_file if request.to_file and request.to_file.exists() else None
@@ -193,8 +195,9 @@ def _choose_document(request: PromotionRequest, source: Object, current: Object 
     if current is None:
         if named := [field for field in _SITE_FIELDS if source["spec"].get(field)]:
             raise SpecError(
-                f"{request.name}: the next stage has no such deployment, and spec.{named[0]} cannot"
-                " be copied to it; specify its ModelDeployment with --file",
+                f"{request.name}: the next stage has no such deployment, and spec.{named[0]}"
+                " cannot be copied to it",
+                hint="specify its ModelDeployment with --file",
                 code="MissingManifest",
             )
         warn(f"{request.name}: copying the spec of this stage; to use another one, specify --file")
@@ -212,15 +215,16 @@ def _read_document(file: Path, name: str, *, is_replaced: bool) -> Object:
     own = [one for one in found.deployments if one.metadata.name == name]
     if not own:
         raise SpecError(
-            f"{file}: the file has no ModelDeployment {name}; choose another file",
+            f"{file}: the file has no ModelDeployment {name}",
+            hint="choose another file",
             code="DeploymentNotFound",
         )
     kinds = [one["kind"] for one in yaml.safe_load_all(file.read_bytes()) if one]
     if len(kinds) - kinds.count("ModelAttestation") > 1:
         fate = "would be removed" if is_replaced else "would not be promoted"
         raise SpecError(
-            f"{file}: the objects other than the ModelDeployment {name} {fate}; move them to"
-            " another file",
+            f"{file}: the objects other than the ModelDeployment {name} {fate}",
+            hint="move them to another file",
             code="MultipleDocuments",
         )
     return own[0].model_dump(mode="json", by_alias=True, exclude_none=True, exclude_unset=True)

@@ -118,8 +118,8 @@ def read_statement(rollouts: Rollouts, name: str, digest: str = "") -> StageStat
         is_current = found is not None and found.claim.ended_at == standing.attempt.ended_at
         if standing.rollback and not (found and is_current and found.claim.result == "RolledBack"):
             raise SigningError(
-                f"{name}: the model did not pass this stage: {standing.rollback}; complete"
-                " a rollout of it",
+                f"{name}: the model did not pass this stage: {standing.rollback}",
+                hint="complete a rollout of it",
                 code="StageNotPassed",
             )
         if is_current:
@@ -156,7 +156,8 @@ def verify_file(
         keys = list(policy.spec.keys)
     else:
         raise SpecError(
-            f"{rollouts.place} has no GovernancePolicy with keys; specify --key",
+            f"{rollouts.place} has no GovernancePolicy with keys",
+            hint="specify --key",
             code="MissingArgument",
         )
     expected = Expectation(
@@ -177,8 +178,8 @@ def verify_statement(text: str, expected: Expectation) -> StageStatement:
     found, now = parse_statement(text), datetime.now(UTC)
     if (stage := found.claim.stage) != expected.stage:
         raise SigningError(
-            f"the statement is from the stage {stage}, but {expected.stage} is required; roll out"
-            " the model there",
+            f"the statement is from the stage {stage}, but {expected.stage} is required",
+            hint="roll out the model there",
             code="WrongStage",
         )
     problems: list[str] = []
@@ -190,8 +191,8 @@ def verify_statement(text: str, expected: Expectation) -> StageStatement:
     if found.claim.soak < expected.min_soak:
         raise SigningError(
             f"the model has served in {stage} for {format_duration(found.claim.soak)}, but"
-            f" {format_duration(expected.min_soak)} is required; try again later. The statement is"
-            " renewed at least hourly",
+            f" {format_duration(expected.min_soak)} is required",
+            hint="try again later. The statement is renewed at least hourly",
             code="SoakTooShort",
         )
     return StageStatement.parse(text, signer.name)
@@ -208,7 +209,8 @@ def find_policy(rollouts: Rollouts) -> GovernancePolicy | None:
     if len(found) > 1:
         raise SpecError(
             f"the policies {', '.join(one.metadata.name for one in found)} all match"
-            f" {rollouts.place}; change their spec.namespaces so that only one does",
+            f" {rollouts.place}",
+            hint="change their spec.namespaces so that only one does",
             code="PolicyConflict",
         )
     return found[0] if found else None
@@ -235,7 +237,7 @@ def _parse_soak(text: str) -> timedelta:
     try:
         return parse_option(text)
     except InvalidValueError as error:
-        raise SpecError(f"--min-soak: {error}", code=error.code) from None
+        raise SpecError.wrap(error, "--min-soak: ") from None
 
 
 def _explain_absence(status: Status, digest: str) -> str:

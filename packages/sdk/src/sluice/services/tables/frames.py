@@ -53,7 +53,8 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
     if not len(frame) or not (columns or levels):
         missing = "columns" if len(frame) else "rows"
         raise InvalidInputError(
-            f"`{argument}` has no {missing}; check the filter or query that produced it",
+            f"`{argument}` has no {missing}",
+            hint="check the filter or query that produced it",
             code="EmptyTable",
         )
     plain = {
@@ -90,15 +91,16 @@ def _decode(column: pa.ChunkedArray) -> pa.ChunkedArray:
 def _name_columns(labels: Sequence[object], argument: str) -> list[str]:
     if nested := [label for label in labels if isinstance(label, tuple)]:
         raise InvalidInputError(
-            f"`{argument}` has column names with several levels, such as {nested[0]!r}; give each"
-            " column one name, for example with `df.columns = df.columns.map('_'.join)`",
+            f"`{argument}` has column names with several levels, such as {nested[0]!r}",
+            hint="give each column one name, for example with `df.columns ="
+            " df.columns.map('_'.join)`",
             code="NestedColumnNames",
         )
     names = [str(label) for label in labels]
     if repeated := [name for name, count in Counter(names).items() if count > 1]:
         raise InvalidInputError(
-            f"`{argument}` has several columns named {', '.join(map(repr, repeated))}; rename or"
-            " drop the duplicates",
+            f"`{argument}` has several columns named {', '.join(map(repr, repeated))}",
+            hint="rename or drop the duplicates",
             code="DuplicateColumn",
         )
     return names

@@ -87,8 +87,8 @@ def add_installed_settings(
         return options
     if not installation.has_kubeflow:
         raise ClusterError(
-            f"Kubeflow Pipelines is not installed in {installation.place}; set the Helm value"
-            " kfp.enabled, or set `host` in cluster.yaml",
+            f"Kubeflow Pipelines is not installed in {installation.place}",
+            hint="set the Helm value kfp.enabled, or set `host` in cluster.yaml",
             code="ComponentNotInstalled",
         )
     host = installation.open_service("ml-pipeline", 8888)
@@ -100,9 +100,9 @@ def upload_local_sources(sources: LocalSources, installation: ClusterServices) -
     root = installation.read_config_map(SETTINGS).get("uploads")
     if not root:
         raise ProjectError(
-            f"the installation in {installation.place} has no location for uploads; upgrade its"
-            " chart, or set `base: s3://bucket/folder` in cluster.yaml and run `sluice pipeline"
-            " upload`",
+            f"the installation in {installation.place} has no location for uploads",
+            hint="upgrade its chart, or set `base: s3://bucket/folder` in cluster.yaml and run"
+            " `sluice pipeline upload`",
             code="LocalPathInCluster",
         )
     installation.open_store()

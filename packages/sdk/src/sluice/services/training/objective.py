@@ -34,15 +34,16 @@ def parse_objective(goal: str | None, costs: Mapping[str, Any] | None) -> Stated
         return None
     if goal and goal not in list(Goal):
         raise ProjectError(
-            f"the objective {goal!r} is unknown; use one of {', '.join(Goal)}",
+            f"the objective {goal!r} is unknown",
+            hint=f"use one of {', '.join(Goal)}",
             code="InvalidObjective",
         )
     try:
         return StatedObjective.model_validate({"goal": goal or Goal.DETECT, "costs": costs})
     except ValidationError:
         raise ProjectError(
-            f"the costs {costs!r} are invalid; specify false_positive and false_negative, each as "
-            "a number above 0",
+            f"the costs {costs!r} are invalid",
+            hint="specify false_positive and false_negative, each as a number above 0",
             code="InvalidCosts",
         ) from None
 

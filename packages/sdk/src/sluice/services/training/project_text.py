@@ -164,7 +164,8 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
         taken.append(file)
     if taken:
         raise ProjectError(
-            f"{taken[-1]} already exists with other content; remove it, or choose another folder",
+            f"{taken[-1]} already exists with other content",
+            hint="remove it, or choose another folder",
             code="FileExists",
         )
     folder.mkdir(parents=True, exist_ok=True)
@@ -186,8 +187,8 @@ def _list_copies(
     needed = [path for path in paths if (base / path).resolve() != (folder / path).resolve()]
     if outside := [path for path in needed if ".." in Path(path).parts or path in tables]:
         raise ProjectError(
-            f"the source {outside[0]} would be outside {folder}; use an absolute path for it, or"
-            f" save the project in a folder next to {base}",
+            f"the source {outside[0]} would be outside {folder}",
+            hint=f"use an absolute path for it, or save the project in a folder next to {base}",
             code="SourceOutsideProject",
         )
     return {folder / path: base / path for path in needed}

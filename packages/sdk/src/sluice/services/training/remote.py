@@ -196,7 +196,8 @@ def upload_sources(options: PipelineOptions) -> list[str]:
     project, base = options.load_project(), options.load_cluster().settings.base
     if not base.startswith("s3://"):
         raise ProjectError(
-            "cluster.yaml: base: uploading requires an S3 location; set it to s3://bucket/folder",
+            "cluster.yaml: base: uploading requires an S3 location",
+            hint="set it to s3://bucket/folder",
             code="InvalidStorageBase",
         )
     folder = options.file.parent
@@ -238,7 +239,8 @@ def parse_times(cron: str) -> str:
     times = to_kubeflow_cron(cron)
     if find_next_time(times, datetime.now(UTC)) is None:
         raise ProjectError(
-            f"{cron!r}: this date never occurs; check the day and month fields",
+            f"{cron!r}: this date never occurs",
+            hint="check the day and month fields",
             code="InvalidSchedule",
         )
     return times

@@ -94,7 +94,8 @@ def pick_run(runs: Sequence[TrainingRun], text: str, target: Target) -> Training
     if len(found) > 1:
         several = ", ".join(format_title(run) for run in found[:5])
         raise InvalidInputError(
-            f"{text!r} is ambiguous, because it matches {several}; use a longer ID or NAME/VERSION",
+            f"{text!r} is ambiguous, because it matches {several}",
+            hint="use a longer ID or NAME/VERSION",
             code="AmbiguousRun",
         )
     return found[0]

@@ -62,13 +62,14 @@ def _to_arrow(name: str, cells: "pd.Series[Any]") -> pa.Array:
         kinds = ", ".join(sorted({type(cell).__name__ for cell in cells.dropna()}))
         raise InvalidInputError(
             f"`data`: the column {name!r} cannot be stored, because its values ({kinds}) have no"
-            " common column type; convert it, for example with `astype('string')`, or drop it",
+            " common column type",
+            hint="convert it, for example with `astype('string')`, or drop it",
             code="UnsupportedColumn",
         ) from error
     if pa.types.is_duration(found.type):  # it would become text that depends on its resolution
         raise InvalidInputError(
-            f"`data`: the column {name!r} contains durations, which a model cannot use; convert it"
-            " to numbers, for example with `.dt.total_seconds()`, or drop it",
+            f"`data`: the column {name!r} contains durations, which a model cannot use",
+            hint="convert it to numbers, for example with `.dt.total_seconds()`, or drop it",
             code="UnsupportedColumn",
         )
     if isinstance(found.type, pa.BaseExtensionType) and found.type != pa.uuid():

@@ -51,8 +51,9 @@ class ClusterAccess(Access):
         check_namespace(namespace)
         if not self._is_served(namespace):
             raise NotFoundError(
-                f"this console does not show namespace {namespace}; run `sluice console -n"
-                f" {namespace}` on your machine, or add it to `console.namespaces` in Helm",
+                f"this console does not show namespace {namespace}",
+                hint=f"run `sluice console -n {namespace}` on your machine, or add it to"
+                " `console.namespaces` in Helm",
                 code="NamespaceNotFound",
             )
         return replace(self._target, namespace=namespace)

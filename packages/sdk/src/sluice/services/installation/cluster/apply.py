@@ -61,7 +61,7 @@ def apply_documents(
         try:
             objects.in_force(one.spec, wanted.gates)
         except SpecError as error:
-            raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
+            raise SpecError.wrap(error, f"{one.metadata.name}: ") from error
     warn_if_not_installed(target)
     check_records(objects.api, objects.namespace, wanted.governance)
     for document in documents:
@@ -88,7 +88,8 @@ def _choose_namespace(source: str, documents: list[_Document], given: str) -> st
         if given not in {"", stated}:
             raise SpecError(
                 f"{source}: {one.metadata.name} has metadata.namespace {stated}, but the file is"
-                f" being applied to {given}; change or remove that field, or use `-n {stated}`",
+                f" being applied to {given}",
+                hint=f"change or remove that field, or use `-n {stated}`",
                 code="NamespaceMismatch",
             )
         given = stated
@@ -138,8 +139,8 @@ def _delete_template(objects: ClusterObjects, kind: TemplateKind, name: str) -> 
     ]
     if users:
         raise SpecError(
-            f"{kind} {name} is still used by {', '.join(users)}; remove it from their"
-            " spec.gateTemplates, or delete those deployments first",
+            f"{kind} {name} is still used by {', '.join(users)}",
+            hint="remove it from their spec.gateTemplates, or delete those deployments first",
             code="TemplateInUse",
         )
     objects.api.delete(TEMPLATES[kind], scope, name)

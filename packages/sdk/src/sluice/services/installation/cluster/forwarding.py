@@ -48,8 +48,8 @@ def _open_web_uis(installation: ClusterServices, target: Target) -> dict[Compone
     if failures:
         raise failures[0]
     raise ClusterError(
-        f"the installation in {installation.place} has no web UI; to reach its models, run"
-        f" {format_hint(target, 'open', Component.GATEWAY)}",
+        f"the installation in {installation.place} has no web UI",
+        hint=f"to reach its models, run {format_hint(target, 'open', Component.GATEWAY)}",
         code="ComponentNotInstalled",
     )
 
@@ -61,7 +61,8 @@ def _open(installation: ClusterServices, component: Component, port: int | None)
     except OSError as error:
         if port is not None:
             raise ClusterError(
-                f"--port {port}: {error.strerror}; choose another port, or use --port 0",
+                f"--port {port}: {error.strerror}",
+                hint="choose another port, or use --port 0",
                 code="PortTaken",
             ) from error
     warn(f"port {wanted} is in use, so {component} gets another one")

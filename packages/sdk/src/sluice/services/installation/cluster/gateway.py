@@ -35,8 +35,9 @@ def open_gateway(target: Target, name: str) -> Iterator[Router]:
         deployment = Rollouts(cluster=installation.api, namespace=installation.namespace).find(name)
         if deployment["spec"].get("backend", {}).get("type") == BackendType.SELDON_V1:
             raise ClusterError(
-                f"{name}: Seldon Core 1 serves this deployment through its own ingress, not through"
-                " the gateway; send requests to that ingress",
+                f"{name}: Seldon Core 1 serves this deployment through its own ingress, not"
+                " through the gateway",
+                hint="send requests to that ingress",
                 code="UnsupportedBackend",
             )
         _require_stable(deployment, target)

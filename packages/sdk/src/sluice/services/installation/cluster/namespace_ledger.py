@@ -45,8 +45,8 @@ class _NamespaceLedger(HttpLedger):
 
     def _build_refusal(self) -> LedgerError:
         return LedgerError(
-            f"the console reads only the records of namespace {self._namespace}; use `sluice audit`"
-            " with the ledger's audit-token to read the whole log",
+            f"the console reads only the records of namespace {self._namespace}",
+            hint="use `sluice audit` with the ledger's audit-token to read the whole log",
             code="NamespaceForbidden",
         )
 
@@ -61,7 +61,7 @@ def _read_token(file: Path) -> str:
         return file.read_text().strip()
     except FileNotFoundError:
         raise LedgerError(
-            "the console has no ledger token; add one to the Secret that the Helm value"
-            " console.ledgerToken names",
+            "the console has no ledger token",
+            hint="add one to the Secret that the Helm value console.ledgerToken names",
             code="LedgerTokenNotFound",
         ) from None

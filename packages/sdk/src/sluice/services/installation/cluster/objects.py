@@ -68,7 +68,8 @@ class ClusterObjects:
         found = self.api.get(kind, scope, name_of(document))
         if found and "deletionTimestamp" in found["metadata"]:
             raise SpecError(
-                f"{name_of(document)} is still being deleted; apply it again once it is gone",
+                f"{name_of(document)} is still being deleted",
+                hint="apply it again once it is gone",
                 code="ObjectBeingDeleted",
             )
         metadata = _merge_metadata(found["metadata"] if found else {}, own)

@@ -70,7 +70,7 @@ class PodSessions:
             return "Authorization", f"Bearer {self._token_file.read_text().strip()}"
         except OSError as error:
             raise LoginError(
-                f"cannot read the ServiceAccount's token in {self._token_file}: {error.strerror};"
-                " mount it in the Pod",
+                f"cannot read the ServiceAccount's token in {self._token_file}: {error.strerror}",
+                hint="mount it in the Pod",
                 code="CredentialsUnavailable",
             ) from error

@@ -86,8 +86,9 @@ def reject_local_tables(project: Project, folder: Path) -> None:
     """
     if tables := list_local_tables(project, folder):
         raise ProjectError(
-            f"{tables[0].title}: Pods cannot read the versions of a local table; copy the table's "
-            "folder to an object store and use its URL or, for DVC, set `repo`",
+            f"{tables[0].title}: Pods cannot read the versions of a local table",
+            hint="copy the table's folder to an object store and use its URL or, for DVC, set"
+            " `repo`",
             code="LocalPathInCluster",
         )
 
@@ -107,7 +108,8 @@ def _require_unchanged(file: TableFile) -> None:
     now = Path(file.name).stat()
     if (now.st_size, now.st_mtime_ns) != (file.size, file.modified):
         raise SourceError(
-            f"{file.name}: the file is being changed; wait until it is written, and try again",
+            f"{file.name}: the file is being changed",
+            hint="wait until it is written, and try again",
             code="IncompleteFile",
         )
 
@@ -131,6 +133,7 @@ def _exists(uri: str, size: int) -> bool:
 def _reject_local_database(source: Source) -> None:
     if source.path.startswith(("sqlite://", "sqlite+")):
         raise ProjectError(
-            f"{source.title}: Pods cannot read a local database; export the table to a file",
+            f"{source.title}: Pods cannot read a local database",
+            hint="export the table to a file",
             code="LocalPathInCluster",
         )

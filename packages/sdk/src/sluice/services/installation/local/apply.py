@@ -71,8 +71,8 @@ def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
     retraining = wanted.spec.retraining.resolve_project(base)
     if retraining.project and not Path(retraining.project).is_file():
         raise SpecError(
-            f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is not a file;"
-            " specify the project file, relative to the file that you apply",
+            f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is not a file",
+            hint="specify the project file, relative to the file that you apply",
             code="ProjectFileNotFound",
         )
     spec = wanted.spec.model_copy(update={"retraining": retraining})
@@ -93,7 +93,7 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
             if one in wanted.deployments:
                 _check_access(home, one.spec.access)
         except SpecError as error:
-            raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
+            raise SpecError.wrap(error, f"{one.metadata.name}: ") from error
     check_records(home.objects, NAMESPACE, wanted.governance)
     yield from _apply_governance(home, wanted)
     for template in wanted.templates:

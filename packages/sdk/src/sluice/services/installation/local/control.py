@@ -118,7 +118,8 @@ def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> En
     check_workspace(folder, workspace)
     if port and not endpoint.url.endswith(f":{port}"):
         raise SpecError(
-            f"Sluice is already running at {endpoint.url}; to use port {port}, stop it first",
+            f"Sluice is already running at {endpoint.url}",
+            hint=f"to use port {port}, stop it first",
             code="AlreadyRunning",
         )
     return endpoint
@@ -161,8 +162,9 @@ def check_workspace(folder: Path, workspace: Path) -> None:
     endpoint = find_endpoint(Home(root=folder))
     if endpoint and endpoint.workspace not in {None, workspace.resolve()}:
         raise SpecError(
-            f"the Sluice that is running in {folder} serves the models in {endpoint.workspace}, not"
-            f" those in {workspace}; stop it first, or use its workspace or another `home`",
+            f"the Sluice that is running in {folder} serves the models in {endpoint.workspace},"
+            f" not those in {workspace}",
+            hint="stop it first, or use its workspace or another `home`",
             code="WorkspaceMismatch",
         )
 
@@ -195,8 +197,8 @@ def _stop_process(pid: int, home: Home) -> None:
         process.terminate()
         if not process.wait(STOP_SECONDS):
             raise ExternalError(
-                f"Sluice (pid {pid}) did not stop within {STOP_SECONDS:.0f} seconds; see the logs"
-                f" in {home.root / 'logs'}",
+                f"Sluice (pid {pid}) did not stop within {STOP_SECONDS:.0f} seconds",
+                hint=f"see the logs in {home.root / 'logs'}",
                 code="StopTimeout",
             )
 

@@ -16,8 +16,9 @@ def open_local_ledger(target: Target, *, may_create: bool) -> Ledger:
         # Labels may arrive before the first `sluice up`.
         if not (may_create and (target.is_home_given or home.deployments())):
             raise LedgerError(
-                f"there is no ledger in {home.root.resolve()}; add -n NAMESPACE for a cluster,"
-                " specify the state directory with --home, or a remote ledger with --ledger",
+                f"there is no ledger in {home.root.resolve()}",
+                hint="add -n NAMESPACE for a cluster, specify the state directory with --home, or"
+                " a remote ledger with --ledger",
                 code="LedgerNotFound",
             )
         warn(

@@ -94,6 +94,7 @@ def _require_policies(home: Home, period: timedelta) -> None:
             if (needed := policy.resolve_requirements(risk).retention) and period < needed:
                 raise InvalidInputError(
                     f"the GovernancePolicy requires {needed / timedelta(days=1):g} days of"
-                    f" predictions for {name}; set at least that period",
+                    f" predictions for {name}",
+                    hint="set at least that period",
                     code="RetentionTooShort",
                 )
