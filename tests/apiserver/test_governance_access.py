@@ -16,6 +16,7 @@ from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice.services.installation.target import Target
+from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec
 from support.admission.objects import (
     DIGEST,
@@ -236,7 +237,7 @@ def test_a_restore_requires_the_policy_and_leaves_approvals_in_the_backup(
     assert_code(refused.stderr, "PolicyMissing", namespace, "restored")
 
     done = run_sluice(tmp_path, *restore, plane.kubeconfig)
-    assert APPROVALS_KEPT.format(count=1) in " ".join(done.stderr.split())
+    assert Text(APPROVALS_KEPT, 1) in " ".join(done.stderr.split())
     with plane.client() as admin:
         assert admin.get(resource(namespace, EVIDENCE, "evidence")).is_success
         assert admin.get(resource(namespace, APPROVALS)).json()["items"] == []

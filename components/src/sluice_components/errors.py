@@ -23,7 +23,7 @@ means that a rollout did not end with the model serving. Validators raise Invali
 their callers report as one of these errors. Any other exception is a bug.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from sluice_base.errors import CodedError
 from sluice_base.text import get_text
@@ -63,7 +63,13 @@ class DataError(ComponentError):
     """A problem with the data prevents the stage from continuing."""
 
     def __init__(
-        self, message: str = "", without_data: str = "", *, code: str = "", hint: str = ""
+        self,
+        message: str = "",
+        without_data: str = "",
+        *,
+        code: str = "",
+        hint: str = "",
+        params: Mapping[str, str] | None = None,
     ) -> None:
         """Keep a second message for tables with personal columns.
 
@@ -72,8 +78,9 @@ class DataError(ComponentError):
             without_data: The message without any data values, if it contains some.
             code: Stable identifier of the cause.
             hint: What to do about it.
+            params: The values that callers need. They must not include data values.
         """
-        super().__init__(message, code=code, hint=hint)
+        super().__init__(message, code=code, hint=hint, params=params)
         self.without_data = without_data or get_text(self)
 
 

@@ -9,6 +9,7 @@ from typing import Final
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from sluice_base.text import Text
 from sluice_features.definition import ValueType, ViewSpec
 from sluice_features.sql.buckets import prepare_history
 from sluice_features.sql.changes import build_change_times, build_changes
@@ -107,7 +108,7 @@ def _require_free_files(views: Sequence[OnlineView], folder: Path) -> None:
         if file.exists():
             raise ExportError(
                 f"{file} exists and is not from an earlier export",
-                hint="move it, or choose another folder with --to",
+                hint=Text("move it, or choose another folder with {--to}"),
                 code="FileExists",
             )
 

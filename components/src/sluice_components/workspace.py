@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
+from sluice_base.text import Text
 from sluice_features.scratch import SPILL_PREFIX, remove_abandoned
 from sluice_package.atomic_write import write_atomically
 from sluice_package.private_folder import OWNER_ONLY, make_private
@@ -62,7 +63,7 @@ def lock_workspace(root: Path) -> Iterator[None]:
         except BlockingIOError:
             raise ProjectError(
                 f"{root}: another training run is using this workspace",
-                hint="wait for it to finish, or pass a different --workspace",
+                hint=Text("wait for it to finish, or pass a different {--workspace}"),
                 code="WorkspaceLocked",
             ) from None
         yield

@@ -1,12 +1,13 @@
 """Pipeline errors, and one-line explanations of failed steps."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
-from typing import Final
+from typing import Any, Final
 
-from sluice_base.errors import CodedError
+from sluice_base.errors import CodedError, load_error
+from sluice_base.text import Text, get_text
 
 _OURS: Final = (
     "sluice_base.errors.",
@@ -80,10 +81,17 @@ class PipelineFailedError(PipelineError):
     """A step failed; the message names the step, the reason and the log."""
 
     def __init__(
-        self, step: str, reason: str, log: str, *, code: str = "", cause_code: str = ""
+        self, step: str, reason: str, log: str, *, code: str = "", cause: CodedError | None = None
     ) -> None:
         """Store the parts for callers that format the error themselves."""
-        super().__init__(f"{step}: {reason} (log: {log})", code=code, cause_code=cause_code)
+        super().__init__(
+            Text("{}: {} (log: {})", step, reason, log),
+            code=code,
+            cause_code=cause.code if cause else "",
+            params={**(cause.params if cause else {}), "step": step, "log": log},
+        )
+        if cause and cause.hint:  # the reason includes it
+            self.problem, self.hint = f"{step}: " + cause.problem, cause.hint
         self.step = step
         self.reason = reason
         self.log = log
@@ -97,11 +105,13 @@ class StepFailure:
     code: str
     is_permanent: bool = False
     """Whether a retry would fail in the same way."""
-    cause_code: str = ""
-    """The code that the step raised. `code` names only its class, as in the first release."""
+    cause: CodedError | None = None
+    """The error that the step raised. `code` names only its class, as in the first release."""
 
 
-def explain_exception(kind: str, message: str, cause_code: str = "") -> StepFailure:
+def explain_exception(
+    kind: str, message: str, fields: Mapping[str, Any] | None = None
+) -> StepFailure:
     """Explain an exception, given its qualified type. Only the first paragraph is kept.
 
     Sluice's errors get the default code of their class. Other errors are reported with their type.
@@ -109,17 +119,22 @@ def explain_exception(kind: str, message: str, cause_code: str = "") -> StepFail
     first, *rest = message.split("\n")
     message = " ".join(line.strip() for line in (first, *takewhile(str.strip, rest))).strip()
     name = kind.rpartition(".")[2]
+    cause = load_error(fields) if fields else None
+    if cause and str(cause) == message:
+        message = get_text(cause)
     if kind.startswith(_OURS):
-        return StepFailure(message, code=name.removesuffix("Error"), cause_code=cause_code)
-    text = f"{name}: {message}" if message else name
+        return StepFailure(message, code=name.removesuffix("Error"), cause=cause)
+    text = f"{name}: " + message if message else name
     if _DISK_FULL.search(text):
         return StepFailure(
-            f"the disk is full; free up space, or use a --workspace on another disk ({text})",
+            Text(
+                "the disk is full; free up space, or use a {--workspace} on another disk ({})", text
+            ),
             code="DiskFull",
         )
     if _OUT_OF_MEMORY.search(text):
         return StepFailure(f"ran out of memory; {_MORE_MEMORY} ({text})", code="OutOfMemory")
-    return StepFailure(text, code="StepFailed", cause_code=cause_code)
+    return StepFailure(text, code="StepFailed", cause=cause)
 
 
 def explain_kill(last_line: str) -> StepFailure:

@@ -5,6 +5,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from pydantic import ValidationError
+from sluice_base.text import Text
 from sluice_components.environment import environment, source_digest
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
 from sluice_components.parameter import shorten_names
@@ -28,14 +29,14 @@ def read_project(recorded: ModelPackage) -> Project:
     if recorded.is_imported:
         raise RecordError(
             f"{file}: the model was trained elsewhere, so Sluice cannot reproduce it",
-            hint="run `sluice package --from` again, and compare the digests",
+            hint=Text("run {sluice package --from} again, and compare the digests"),
             code="ImportedModel",
         )
     values = recorded.lineage.get("parameters", {}).get("values")
     if not values:
         raise RecordError(
             f"{file}: `parameters.values` is missing, so the model cannot be reproduced",
-            hint="run `sluice train`, and verify the new version",
+            hint=Text("run {sluice train}, and verify the new version"),
             code="MissingParameters",
         )
     try:

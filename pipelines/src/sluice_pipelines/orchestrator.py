@@ -182,7 +182,7 @@ class _Run:
             if pause is None:
                 log = str(self.log_path)
                 raise PipelineFailedError(
-                    task.name, result.message, log, code=result.code, cause_code=result.cause_code
+                    task.name, result.message, log, code=result.code, cause=result.cause
                 )
             note = f"{result.message}; retrying in {pause:g} s"
             self.log.change(task.name, StepState.WAITING, note)

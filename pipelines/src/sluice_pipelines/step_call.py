@@ -89,9 +89,9 @@ def _use_floats(structure: Any) -> Any:
     return json.loads(json.dumps(structure), parse_int=float)
 
 
-def describe_exception(error: BaseException) -> tuple[str, str, str]:
-    """Return an exception's qualified type and message, as a traceback shows them, and its code."""
+def describe_exception(error: BaseException) -> tuple[str, str, dict[str, Any] | None]:
+    """Return an exception's type and message, as a traceback shows them, and its fields."""
     lines = "".join(traceback.format_exception_only(error)).splitlines()
     start = next(number for number, line in enumerate(lines) if not line.startswith(" "))
     kind, _, message = "\n".join(lines[start:]).partition(": ")
-    return kind, message, error.code if isinstance(error, CodedError) else ""
+    return kind, message, error.to_dict() if isinstance(error, CodedError) else None

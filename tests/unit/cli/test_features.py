@@ -168,7 +168,7 @@ def test_forget_also_deletes_the_logged_rows_of_the_entity(shop):
 @pytest.mark.integration
 def test_the_python_api_reads_and_erases_an_entity(shop, capsys):
     client, noon = api.Client(), datetime(2024, 1, 2, 12, tzinfo=UTC)
-    with pytest.raises(api.NotFoundError, match=r"call `client.fill_features\(\)`"):
+    with pytest.raises(api.NotFoundError, match=r"run `client.fill_features\(\)`"):
         client.get_features({"customer": 1})
     (view,) = client.fill_features("spending", at=noon)
     assert (view.as_of, view.max_lag, view.keys) == (noon, timedelta(hours=2), 2)

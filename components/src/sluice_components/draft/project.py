@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_package.objective import find_rare_class
 from sluice_package.schema import ColumnType
 
@@ -136,7 +137,7 @@ def draft_project(
         f"{profile.rows:,} rows, {len(profile.columns)} columns; {rows}",
         *_tell_format(profile),
         f"target: {goal.column.name}, {_tell_goal(goal)}"
-        + ("" if target else " (guessed; choose another with --target)"),
+        + ("" if target else Text(" (guessed; choose another with {--target})")),
         purpose.describe(),
         *_tell_columns(roles, learns_time=learns_time),
         *(tell_related(related, roles) if related else ()),

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import find_time
@@ -141,8 +142,10 @@ def _require_other_columns(main: Table, other: Table) -> None:
     if second <= first and len(second) >= len(first) - 1:
         raise JoinError(
             f"{other.source.title} has the columns of {main.source.title}",
-            hint="to use the rows of both, pass their folder or a pattern such as 'days/*.csv' to"
-            " a single --from",
+            hint=Text(
+                "to use the rows of both, pass their folder or a pattern such as 'days/*.csv' to a"
+                " single {--from}"
+            ),
             code="SameColumns",
         )
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.errors import TargetError
@@ -59,8 +60,10 @@ def find_target(profile: TableProfile, name: str | None) -> ColumnProfile:
     if name is not None and (file := profile.incomplete.get(name.strip())):
         raise TargetError(
             f"{file}: the file lacks the target column {name!r}, which other files have",
-            hint="add it, select the other files with a pattern, or choose another column with"
-            " --target",
+            hint=Text(
+                "add it, select the other files with a pattern, or choose another column with"
+                " {--target}"
+            ),
             code="UnknownColumn",
         )
     if name is None:
@@ -83,7 +86,7 @@ def set_goal(target: ColumnProfile) -> Goal:
         what = "a date" if target.type is ColumnType.TIMESTAMP else "the same in all rows"
         raise TargetError(
             f"{target.name!r} cannot be the target because it is {what}",
-            hint="choose another column with --target",
+            hint=Text("choose another column with {--target}"),
             code="UnusableTarget",
         )
     if target.type is ColumnType.FLOAT or (
@@ -96,7 +99,7 @@ def set_goal(target: ColumnProfile) -> Goal:
         raise TargetError(
             f"the target {target.name!r} has {target.distinct:,} distinct values, which is too"
             f" many classes for {cells:,} rows (at most {most})",
-            hint="merge some classes, or choose another column with --target",
+            hint=Text("merge some classes, or choose another column with {--target}"),
             code="TooManyClasses",
         )
     rare = tuple(value for value, count in target.values if count < _LEAST_PER_CLASS)

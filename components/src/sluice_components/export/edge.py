@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_package import portable
 from sluice_package.compiled import Compilation, read_compilation
 from sluice_package.digest import canonical_json
@@ -85,7 +86,7 @@ def _require_no_views(package: ModelPackage) -> None:
         raise ExportError(
             f"cannot export an edge bundle: the model reads feature views ({names}), and a bundle"
             " has no online store",
-            hint="use a model server or `sluice predict`, or train without views",
+            hint=Text("use a model server or {sluice predict}, or train without views"),
             code="ViewsUnsupported",
         )
 
@@ -102,7 +103,7 @@ def _require_compiled(package: ModelPackage) -> Compilation:
     if not found.is_compiled:
         raise ExportError(
             f"cannot export an edge bundle: the package has no compiled model: {found.reason}",
-            hint="change that part of the model, or use a model server or `sluice predict`",
+            hint=Text("change that part of the model, or use a model server or {sluice predict}"),
             code="NoCompiledModel",
         )
     return found

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
+from sluice_base.text import Text
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.imported.model import ImportedModel
@@ -69,7 +70,7 @@ def measure_quality(
     if rows.empty:
         raise ModelImportError(
             f"the target {target!r} has no values in the sample",
-            hint="omit --target",
+            hint=Text("omit {--target}"),
             code="EmptyTarget",
         )
     if contract.classes:
@@ -110,7 +111,7 @@ def build_objective(
     if objective.goal is Goal.SCORE and not objective.has_probabilities:
         raise ModelImportError(
             "the objective `score` requires probabilities, but the model has none",
-            hint="change --objective",
+            hint=Text("change {--objective}"),
             code="NoProbabilities",
         )
     if contract.classes:
@@ -126,10 +127,10 @@ def build_objective(
 def _check_truth(contract: Contract, strange: int, rows: int, warnings: list[str]) -> None:
     problem = (
         f"the target {contract.target!r} is not one of the model's classes "
-        f"({format_names(contract.classes)}) in {strange:,} of {rows:,} rows; list the class "
-        "names in this order with --classes, or correct --target"
+        f"({format_names(contract.classes)}) in {strange:,} of {rows:,} rows"
     )
+    hint = Text("list the class names in this order with {--classes}, or correct {--target}")
     if strange > rows / 2:
-        raise ModelImportError(problem, code="TargetClassMismatch")
+        raise ModelImportError(problem, hint=hint, code="TargetClassMismatch")
     if strange:
-        warnings.append(problem)
+        warnings.append(problem + "; " + hint)

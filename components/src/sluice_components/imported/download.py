@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 
 from sluice_components import registry
 from sluice_components.credentials import strip_login
@@ -16,7 +17,7 @@ def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, 
     if (path := find_local_path(uri)) is not None:
         if not path.exists():
             raise ModelImportError(
-                "no such file or folder", hint="check --from", code="FileNotFound"
+                "no such file or folder", hint=Text("check {--from}"), code="FileNotFound"
             )
         return path, path.resolve().name
     client = _connect(tracking_uri) if uri.startswith(REFERENCES) else None
@@ -27,7 +28,8 @@ def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, 
     except Exception as error:  # each store's client has its own exception types
         where = f" from {tracking_uri}" if client else ""
         raise ModelImportError(
-            hide_passwords(f"cannot be downloaded{where}: {error}; check --from and --registry"),
+            hide_passwords(f"cannot be downloaded{where}: {error}"),
+            hint=Text("check {--from} and {--registry}"),
             code="DownloadFailed",
         ) from error
 
@@ -45,7 +47,7 @@ def _connect(tracking_uri: str) -> object:
     if store is not None and not store.exists():
         raise ModelImportError(
             f"no model registry found at {store}",
-            hint=f"specify one with --registry or {TRACKING_URI}",
+            hint=Text("specify one with {--registry} or {}", TRACKING_URI),
             code="RegistryNotFound",
         )
     return registry.connect(tracking_uri)

@@ -4,11 +4,11 @@ A category such as `Unknown` may be a placeholder or a real value, so the user m
 """
 
 import re
-import shlex
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 
 import pandas as pd
+from sluice_base.text import Option, Text, join_texts
 
 from sluice_components.imported.comparison import PROBE_ROWS, count_differences, try_asking
 from sluice_components.imported.original import OriginalModel
@@ -61,18 +61,27 @@ def check_fillers(
             found[name] = filler
         elif one.input.categories is None:
             yield (
-                f"{name}: the sample has missing values, but the model's encoder learned none; if "
-                f"you filled them before training, pass --fill {shlex.quote(f'{name}=VALUE')}"
+                Text(
+                    "{}: the sample has missing values, but the model's encoder learned none; if"
+                    " you filled them before training, pass {}",
+                    name,
+                    Option("--fill", f"{name}=VALUE"),
+                )
             )
     if found:
-        fills = " ".join(f"--fill {shlex.quote(f'{name}={word}')}" for name, word in found.items())
-        keeps = " ".join(f"--keep-missing {shlex.quote(name)}" for name in found)
+        fills = join_texts(
+            " ", (Option("--fill", f"{name}={word}") for name, word in found.items())
+        )
+        keeps = join_texts(" ", (Option("--keep-missing", name) for name in found))
         raise ModelImportError(
             f"not imported: the sample has missing values in {format_names([*found])}, where the"
             f" model learned {format_names([*dict.fromkeys(map(repr, found.values()))])}, and the"
             " predictions depend on the difference",
-            hint=f"if you filled missing values before training, pass {fills}, and otherwise"
-            f" {keeps}",
+            hint=Text(
+                "if you filled missing values before training, pass {}, and otherwise {}",
+                fills,
+                keeps,
+            ),
             code="AmbiguousMissingValues",
         )
 

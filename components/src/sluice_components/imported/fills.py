@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
+from sluice_base.text import Text
 from sluice_package.imported.description import Input
 from sluice_package.imported.model import convert_column
 from sluice_package.schema import Column, ColumnType
@@ -28,7 +29,7 @@ def add_fill(column: Column, taken: Input, text: str, allowed: tuple[Any, ...]) 
     """
     if column.type is ColumnType.TIMESTAMP:
         raise ModelImportError(
-            f"--fill does not support the timestamp column {column.name!r}",
+            Text("{--fill} does not support the timestamp column {!r}", column.name),
             hint="fill it in the model",
             code="InvalidFill",
         )
@@ -42,7 +43,7 @@ def add_fill(column: Column, taken: Input, text: str, allowed: tuple[Any, ...]) 
             return filled
     wanted = "a category that the model learned" if allowed else f"a valid {column.type}"
     raise ModelImportError(
-        f"the --fill value of {column.name!r} is not {wanted}",
+        Text("the {--fill} value of {!r} is not {}", column.name, wanted),
         hint="specify the value that replaced missing values in training",
         code="InvalidFill",
     )

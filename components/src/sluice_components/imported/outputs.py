@@ -8,6 +8,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_base.text import Text
 from sluice_package.imported.description import Format, Outputs
 from sluice_package.imported.flavours import PREDICT, SourceModel, is_from
 from sluice_package.imported.model import to_matrix
@@ -63,13 +64,13 @@ def _choose_output(source: SourceModel, rows: Any, wanted: str) -> str:
         if names[1:] and not wanted and not _are_probabilities(result.to_numpy()):
             raise ModelImportError(
                 f"the model has several outputs ({format_names(names)})",
-                hint="choose one with --answer",
+                hint=Text("choose one with {--answer}"),
                 code="AmbiguousOutput",
             )
     if wanted and wanted not in names:
-        advice = f"choose one of {format_names(names)}" if names else "omit --answer"
+        advice = f"choose one of {format_names(names)}" if names else Text("omit {--answer}")
         raise ModelImportError(
-            f"the model has no output {wanted!r}; {advice}", code="UnknownOutput"
+            Text("the model has no output {!r}; {}", wanted, advice), code="UnknownOutput"
         )
     return wanted or PREDICT
 
@@ -136,7 +137,7 @@ def _guess_outputs(
         if values.min() < 0 or values.max() > 1:
             raise ModelImportError(
                 "the model returns numbers that are not probabilities",
-                hint="omit --classes",
+                hint=Text("omit {--classes}"),
                 code="NotProbabilities",
             )
         return _from_probabilities(name, len(_BINARY))
@@ -155,7 +156,7 @@ def _complete_labels(
         if fitting := [labels for labels in lists if set(seen) <= set(labels)]:
             return fitting[0]
         raise ModelImportError(
-            "the model predicts classes that --classes lacks",
+            Text("the model predicts classes that {--classes} lacks"),
             hint=f"list all of {format_names(seen)}",
             code="UnlistedClasses",
         )
@@ -163,13 +164,19 @@ def _complete_labels(
         raise ModelImportError(
             "the model does not list its classes, and predicts"
             f" {format_count(len(seen), 'distinct value')} on the sample",
-            hint="list all classes with --classes, or pass --regression if it predicts quantities",
+            hint=Text(
+                "list all classes with {--classes}, or pass {--regression} if it predicts"
+                " quantities"
+            ),
             code="UnknownClasses",
         )
     warnings.append(
-        f"the model does not list its classes, so any prediction other than {format_names(seen)} "
-        "will count as an error; list all classes with --classes, or pass --regression if it "
-        "predicts quantities"
+        Text(
+            "the model does not list its classes, so any prediction other than {} will count as an"
+            " error; list all classes with {--classes}, or pass {--regression} if it predicts"
+            " quantities",
+            format_names(seen),
+        )
     )
     return seen
 
@@ -180,8 +187,12 @@ def _name_classes(labels: tuple[Any, ...], names: Sequence[str]) -> tuple[Any, .
         return labels
     if len(names) != len(labels):
         raise ModelImportError(
-            f"the model has {len(labels)} classes ({format_names(texts)}), but --classes lists"
-            f" {len(names)}",
+            Text(
+                "the model has {} classes ({}), but {--classes} lists {}",
+                len(labels),
+                format_names(texts),
+                len(names),
+            ),
             hint="pass one name per class, in this order",
             code="ClassCountMismatch",
         )

@@ -1,6 +1,5 @@
 """Reads the sample and determines the input columns and their types."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -10,6 +9,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.text import Option, Text
 from sluice_ledger.label_parser import SAVED_FALSE, SAVED_TRUE
 from sluice_package.imported.description import Input
 from sluice_package.imported.model import convert_column
@@ -153,7 +153,9 @@ class SampleTable:
         if unknown := [name for name in (*stated, *kept) if name not in names]:
             raise ModelImportError(
                 f"{unknown[0]!r} is not one of the model's inputs ({format_names(names)})",
-                hint=f"correct {'--fill' if unknown[0] in stated else '--keep-missing'}",
+                hint=Text(
+                    "correct {}", Option("--fill" if unknown[0] in stated else "--keep-missing")
+                ),
                 code="UnknownColumn",
             )
         # An encoder that learned only the empty string received it for each empty cell.
@@ -308,14 +310,14 @@ class SampleTable:
         if given and own and given != own and not may_rename:
             raise ModelImportError(
                 f"the model already names its inputs ({format_names(own)})",
-                hint="omit --features",
+                hint=Text("omit {--features}"),
                 code="FeaturesAlreadyNamed",
             )
         names = given or own or others
         if target in names:
             raise ModelImportError(
                 f"the target {target!r} is one of the model's inputs",
-                hint="correct --target",
+                hint=Text("correct {--target}"),
                 code="TargetIsFeature",
             )
         if not names or known.count not in {None, len(names)}:
@@ -323,14 +325,19 @@ class SampleTable:
             raise ModelImportError(
                 f"the model takes {known.count or 'one or more'} input {noun}, but would get"
                 f" {len(names)} ({format_names(names)})",
-                hint="list the inputs in training order with --features, or name the target column"
-                " with --target",
+                hint=Text(
+                    "list the inputs in training order with {--features}, or name the target"
+                    " column with {--target}"
+                ),
                 code="FeatureCountMismatch",
             )
         if not given and not own:
             self.warnings.append(
-                f"the model does not name its inputs, so it gets {format_names(names)} in this "
-                "order; if it was trained on other columns or another order, pass --features"
+                Text(
+                    "the model does not name its inputs, so it gets {} in this order; if it was"
+                    " trained on other columns or another order, pass {--features}",
+                    format_names(names),
+                )
             )
         self.unused = [name for name in others if name not in names]
         return names
@@ -425,15 +432,25 @@ class SampleTable:
         shown = {one.column.name for one in self.features if not one.column.personal}
         for doubt in (doubt for doubt in self._profile.doubts if doubt.column in shown):
             yield (
-                f"{doubt.column}: {doubt.cell!r} is read as {doubt.reading}; if it is "
-                f"{doubt.other}, pass --source {shlex.quote(doubt.key.replace(': ', '=', 1))}"
+                Text(
+                    "{}: {!r} is read as {}; if it is {}, pass {}",
+                    doubt.column,
+                    doubt.cell,
+                    doubt.reading,
+                    doubt.other,
+                    Option("--source", doubt.key.replace(": ", "=", 1)),
+                )
             )
         for one in self.features:
             words = (word for word in self.format.missing if word != one.input.missing_text)
             for word in (word for word in words if word and word in one.learned):
                 yield (
-                    f"{one.column.name}: the model's category {word!r} is read as a missing value "
-                    "in tables; pass --source 'missing=[]'"
+                    Text(
+                        "{}: the model's category {!r} is read as a missing value in tables; pass"
+                        " {--source missing=[]}",
+                        one.column.name,
+                        word,
+                    )
                 )
 
 

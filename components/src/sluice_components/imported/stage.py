@@ -18,6 +18,7 @@ import pandas as pd
 import yaml
 from sklearn.exceptions import InconsistentVersionWarning
 from sluice_base.environment import NO_TELEMETRY, set_defaults
+from sluice_base.text import Text
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract
@@ -158,8 +159,11 @@ def _import(
     predicted = set(map(class_text, found.expected.predictions))
     if objective.goal is Goal.DETECT and objective.positive not in predicted:
         notes.append(
-            f"the model never predicts the class {objective.positive!r} on the sample; lower its "
-            "threshold, or set --objective to `score` if only its probabilities matter"
+            Text(
+                "the model never predicts the class {!r} on the sample; lower its threshold, or"
+                " set {--objective} to `score` if only its probabilities matter",
+                objective.positive,
+            )
         )
     model, contract = add_example(model, contract, profile, found.rows, hidden)
 
@@ -217,7 +221,7 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
         ) as caught:
             source = SourceModel(folder, stored.storage)
         if not hasattr(source.native, "predict") and stored.storage.format is not Format.ONNX:
-            raise ModelImportError(
+            raise ModelImportError(  # noqa: TRY301 - the handlers below are for the libraries
                 f"the file contains a {type(source.native).__name__}, which cannot predict",
                 hint="save only the fitted estimator or pipeline",
                 code="NotAnEstimator",
@@ -296,14 +300,18 @@ def _explain_failure(sample: SampleTable) -> Iterator[None]:
         cause = type(error).__name__ if is_personal else _format_cause(error)
         hint = ""
         if names := [one.column.name for one in list_unlearned_gaps(sample)]:
-            hint = (
-                f"; if you filled the missing values of {format_names(names)} before training, "
-                "pass --fill COLUMN=VALUE"
+            hint = Text(
+                "; if you filled the missing values of {} before training, pass"
+                " {--fill COLUMN=VALUE}",
+                format_names(names),
             )
         raise ModelImportError(
             f"the model fails on the sample: {cause}",
-            hint="use rows in the same form as in training, preferably as Parquet, which preserves"
-            f" types{hint}",
+            hint=Text(
+                "use rows in the same form as in training, preferably as Parquet, which preserves"
+                " types{}",
+                hint,
+            ),
             code="PredictionFailed",
         ) from error
 

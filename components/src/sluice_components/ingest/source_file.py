@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pyarrow.fs import FileInfo, FileType
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 
 from sluice_components.errors import SourceError
 from sluice_components.ingest.folder_tree import FolderTree
@@ -21,7 +22,7 @@ from sluice_components.table.partition import FolderFile, parse_partition
 
 _S3: Final = "s3://"
 _UNFINISHED: Final = (".part", ".partial", ".filepart", ".crdownload", ".tmp")
-_UPLOAD: Final = "check the bucket and key, or upload the data with `sluice pipeline upload`"
+_UPLOAD: Final = Text("check the bucket and key, or upload the data with {sluice pipeline upload}")
 _WHOLE_TABLE: Final = "set `path` to the table's own folder, and remove `kind`"
 _EXPORT: Final = (
     "export the current rows to Parquet or CSV in another folder, or read them from a database "
@@ -102,7 +103,7 @@ def _find_in_folder(
     remote = _UPLOAD if store.root == _S3 else "check `path` of the source"
     if not pattern and not tree.is_folder(root):
         advice = remote if store.root else _RELATIVE
-        raise SourceError(f"{address}: no such file; {advice}", code="FileNotFound")
+        raise SourceError(Text("{}: no such file; {}", address, advice), code="FileNotFound")
     found = tree.select(root, pattern)
     if (log := find_table_log(tree, root, found)) is not None:
         raise SourceError(
@@ -112,7 +113,7 @@ def _find_in_folder(
             code="UnsupportedTableFormat",
         )
     if not found:
-        raise SourceError(f"{address}: no matching files; {remote}", code="FileNotFound")
+        raise SourceError(Text("{}: no matching files; {}", address, remote), code="FileNotFound")
     if not address.endswith(_UNFINISHED):
         _require_finished(tree, store, root, found)
     partitions = {relative: parse_partition(relative) for relative in sorted(found)}

@@ -9,6 +9,7 @@ from typing import Final
 import joblib
 import pandas as pd
 import pyarrow as pa
+from sluice_base.text import Text
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.model_loader import UnusableModelError, format_versions
@@ -74,7 +75,9 @@ class BatchModel:
         if probabilities and not self.predictor.has_confidence:
             raise OutputError(
                 "the model has no class probabilities",
-                hint="remove --probabilities, or train a classifier that has `predict_proba`",
+                hint=Text(
+                    "remove {--probabilities}, or train a classifier that has `predict_proba`"
+                ),
                 code="NoProbabilities",
             )
         self._adds_probabilities = probabilities

@@ -8,6 +8,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.compute as pc
 import sqlalchemy as sa
+from sluice_base.text import Text
 from sqlalchemy.exc import DBAPIError
 
 from sluice_components.ingest.database import connect, create_engine, format_fault
@@ -40,7 +41,7 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
     if engine.name == POSTGRES and len(job.table.rpartition(".")[2].encode()) > NAME_BYTES:
         raise OutputError(
             f"{title}: PostgreSQL limits a table's name to {NAME_BYTES} bytes",
-            hint="choose a shorter --table",
+            hint=Text("choose a shorter {--table}"),
             code="TableNameTooLong",
         )
     try:
@@ -117,7 +118,7 @@ def _require_no_nul(piece: pa.Table, title: str) -> None:
             raise OutputError(
                 f"{title}: the column {name!r} contains NUL characters, which PostgreSQL cannot"
                 " store in text",
-                hint="exclude it with --keep, or write to a file",
+                hint=Text("exclude it with {--keep}, or write to a file"),
                 code="UnsupportedCharacter",
             )
 
@@ -133,7 +134,7 @@ def _lock(connection: sa.Connection, job: BatchJob) -> None:
         if not connection.scalar(sa.select(sa.func.pg_try_advisory_xact_lock(key))):
             raise OutputError(
                 f"{job.target_title}: another batch is writing to this table",
-                hint="wait, or choose another --table",
+                hint=Text("wait, or choose another {--table}"),
                 code="OutputLocked",
             )
 
@@ -155,7 +156,7 @@ def _clear(connection: sa.Connection, table: sa.Table, title: str) -> dict[str, 
         raise OutputError(
             f"{title}: the existing table has different columns ({', '.join(sorted(differing))}),"
             " so its rows were not replaced",
-            hint="choose another --table, or drop the table",
+            hint=Text("choose another {--table}, or drop the table"),
             code="TableSchemaMismatch",
         )
     connection.execute(table.delete())

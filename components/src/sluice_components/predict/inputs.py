@@ -8,6 +8,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.text import Text
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.dataset import content_digest
@@ -110,8 +111,8 @@ def _find_doubts(evidence: Mapping[str, ColumnEvidence], trained: Source) -> lis
     if style is None or all(one.numbers.style is not style.other for one in evidence.values()):
         return []
     return [
-        f"{name}: read with the decimal separator '{style}' as in training, but other columns use "
-        f"'{style.other}'; if this one does too, pass --source decimal='{style.other}'"
+        f"{name}: read with the decimal separator '{style}' as in training, but other columns use"
+        f" '{style.other}'; if this one does too, pass --source decimal='{style.other}'"
         for name, one in evidence.items()
         if one.numbers.is_open
     ]
@@ -131,9 +132,13 @@ class _Lookup:
             table = read_source(base, join.source, list(dict.fromkeys(there.values()))).table
         except SourceError as error:
             raise type(error)(
-                f"the source lacks {', '.join(names)}, which training joined from "
-                f"{join.source.title}; add them, or pass the project folder with --base "
-                f"({error.without_data})",
+                Text(
+                    "the source lacks {}, which training joined from {}; add them, or pass the"
+                    " project folder with {--base} ({})",
+                    ", ".join(names),
+                    join.source.title,
+                    error.without_data,
+                ),
                 code=error.code,
             ) from None
         self.digest = content_digest(table)

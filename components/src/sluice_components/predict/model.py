@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Command, Text
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
 from sluice_package.package import ModelPackage
@@ -40,7 +41,10 @@ def choose_stable(deployment: Object) -> ModelChoice:
     if not stable.get("uri"):
         raise UnknownModelError(
             f"{name}: the deployment has no stable revision yet",
-            hint=f"see `sluice rollout get {name}`, or specify the model as models:/NAME/NUMBER",
+            hint=Text(
+                "see {}, or specify the model as models:/NAME/NUMBER",
+                Command(["rollout", "get", name]),
+            ),
             code="NoStableRevision",
         )
     # a revision created before aliases were tracked may name an alias that has since moved
@@ -98,8 +102,9 @@ def _ask_cluster(choice: ModelChoice) -> ModelChoice:
     if found is None:
         raise UnknownModelError(
             f"{namespace}/{name}: no such deployment",
-            hint="check its name and --namespace",
+            hint=Text("check its name and {--namespace}"),
             code="DeploymentNotFound",
+            params={"deployment": name},
         )
     if warning := check_clearance(found, datetime.now(UTC)):
         _log.warning("%s", warning)
@@ -118,7 +123,7 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
     if store is not None and not store.exists():
         raise UnknownModelError(
             f"{store.parent}: no model has been trained in this workspace",
-            hint="run `sluice train`, or pass the right --workspace or --registry",
+            hint=Text("run {sluice train}, or pass the right {--workspace} or {--registry}"),
             code="EmptyWorkspace",
         )
     client = retry(lambda: registry.connect(tracking_uri), RegistryUnavailableError)
@@ -127,7 +132,7 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
     if found is None:
         raise UnknownModelError(
             f"{uri}: the registry has no such version",
-            hint="`sluice runs` lists the versions in a workspace",
+            hint=Text("{sluice runs} lists the versions in a workspace"),
             code="ModelVersionNotFound",
         )
     return found

@@ -4,6 +4,7 @@ from typing import Final
 
 import numpy as np
 import pyarrow as pa
+from sluice_base.text import Text
 
 from sluice_components.predict.answers import Answers
 from sluice_components.predict.errors import OutputError
@@ -32,12 +33,15 @@ class OutputTable:
         named = [name for name in rows.schema.names if not is_unnamed_index(name)]
         kept = named if job.keep is None else list(dict.fromkeys(job.keep))
         self.warnings = [
-            f"{field.name}: this unnamed pandas index is not in the output, although it does not "
-            "hold row numbers; name the index, or list it in --keep"
+            Text(
+                "{}: this unnamed pandas index is not in the output, although it does not hold row"
+                " numbers; name the index, or list it in {--keep}",
+                field.name,
+            )
             for field in (rows.schema if job.keep is None else ())
             if is_unnamed_index(field.name) and not pa.types.is_integer(field.type)
         ]
-        rows.require_columns(kept, "which is listed in --keep")
+        rows.require_columns(kept, Text("which is listed in {--keep}"))
         self._kept = [rows.schema.field(name) for name in kept]
         is_registered = job.model.uri.startswith(REGISTRY_PREFIX)
         self._version = job.model.uri if is_registered else job.model.digest
@@ -49,14 +53,16 @@ class OutputTable:
         if job.table and len(taken) < len(added):
             raise OutputError(
                 "two classes differ only in case, so a table cannot have a column for each",
-                hint="write to a file, or remove --probabilities",
+                hint=Text("write to a file, or remove {--probabilities}"),
                 code="OutputColumnConflict",
             )
         if clashes := [name for name in kept if name.casefold() in taken]:
             raise OutputError(
                 f"{rows.title}: the column {clashes[0]!r} has the same name as an output column",
-                hint="exclude it with --keep, or rename the output columns with --prefix"
-                f" new_{job.prefix}",
+                hint=Text(
+                    "exclude it with {--keep}, or rename the output columns with {--prefix} new_{}",
+                    job.prefix,
+                ),
                 code="OutputColumnConflict",
             )
         self.schema = pa.schema([*self._kept, *added])

@@ -14,6 +14,7 @@ from typing import Final
 
 import pyarrow as pa
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 
 from sluice_components.credentials import shows_secret
 from sluice_components.ingest.folder_tree import would_read
@@ -57,8 +58,11 @@ def check_target(job: BatchJob) -> None:
     if is_file == bool(job.table) or (job.table and target.startswith(_S3)):
         raise OutputError(
             f"{job.target_title}: unsupported output",
-            hint=f"use a file or an s3:// object that ends with {', '.join(FORMATS)}, or a"
-            " database with --table; --json prints the result as JSON",
+            hint=Text(
+                "use a file or an s3:// object that ends with {}, or a database with {--table};"
+                " --json prints the result as JSON",
+                ", ".join(FORMATS),
+            ),
             code="UnsupportedOutput",
         )
     if not job.table or job.table.casefold() == (source.query or "").strip().casefold():

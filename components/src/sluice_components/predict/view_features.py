@@ -8,6 +8,7 @@ from functools import partial
 
 import numpy as np
 import pyarrow as pa
+from sluice_base.text import Text
 from sluice_features.definition import ViewSpec
 from sluice_features.sql.buckets import prepare_history
 from sluice_features.sql.history import ROW
@@ -80,8 +81,13 @@ def _load(session: SqlSession, source: Source, spec: ViewSpec, base: str) -> str
         return load_events(session, source, spec, base)
     except SourceError as error:
         raise type(error)(
-            f"cannot read the model's view {spec.name!r} from {source.title}; if the path is"
-            f" relative, pass the project folder with --base ({error.without_data})",
+            Text(
+                "cannot read the model's view {!r} from {}; if the path is relative, pass the"
+                " project folder with {--base} ({})",
+                spec.name,
+                source.title,
+                error.without_data,
+            ),
             code=error.code,
         ) from None
 

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from sluice_base.text import Phrase, Text
 from sluice_package.errors import PackageError
 from sluice_package.layout import CARD, METRICS, MODEL, PROFILE
 from sluice_package.package import ModelPackage
@@ -41,10 +42,14 @@ def require_accepted(found: Evaluation, report: Path | None = None) -> None:
     where = f" (report: {report})" if report is not None else ""
     remedy = next(
         (one.reason for one in found.checks if one.name == OUTLIER_CHECK),
-        "improve the model, or change the rule in the project file",
+        Text(
+            "improve the model, or change the {}",
+            Phrase(cli="rule in the project file", python="rule in `config` or the project file"),
+        ),
     )
     raise AcceptanceError(
-        f"not registered: {'; '.join(found.refusals)}{where}; {remedy}, and train again",
+        f"not registered: {'; '.join(found.refusals)}{where}",
+        hint=remedy + ", and train again",
         code="AcceptanceFailed",
     )
 

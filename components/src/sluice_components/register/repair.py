@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from uuid import uuid4
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Phrase, Text
 from sluice_package.digest import MANIFEST, content_paths, sha256_of_file
 from sluice_package.errors import (
     DamagedManifestError,
@@ -75,8 +76,15 @@ def format_repair_advice(version: RegisteredVersion, registry: str) -> str:
         words += ["--workspace", str(store.parent)]
     elif registry:
         words += ["--registry", strip_login(registry)]
-        note = "" if store else " (for a cluster's registry, replace --registry with -n NAMESPACE)"
-    return f"to restore the registered package, run `{shlex.join(words)}`{note}"
+        note = (
+            ""
+            if store
+            else Text(
+                " (for a cluster's registry, replace {--registry} {})",
+                Phrase(cli="with -n NAMESPACE", python="with `Client(namespace=...)`"),
+            )
+        )
+    return Text("to restore the registered package, run `{}`{}", shlex.join(words), note)
 
 
 def repair_version(version: RegisteredVersion, registry: str, copies: Sequence[Path]) -> Repair:
@@ -252,8 +260,10 @@ def _build_no_copy_error(version: RegisteredVersion, what: str) -> NoIntactCopyE
     return NoIntactCopyError(
         f"models:/{version.name}/{version.version}: cannot repair the package, because no intact"
         f" copy of {what} was found",
-        hint="pass a backup of the package with --from FOLDER, or train or import the model again,"
-        " which restores this version if the inputs are unchanged",
+        hint=Text(
+            "pass a backup of the package with {--from} FOLDER, or train or import the model"
+            " again, which restores this version if the inputs are unchanged"
+        ),
     )
 
 

@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import TRY_AGAIN, Text
 
 from sluice_components.credentials import fill_variables
 from sluice_components.project.spark import SparkSettings
@@ -105,7 +106,7 @@ def _explain(server: str, message: str) -> SparkError:
     if re.search(r"StatusCode\.(UNAVAILABLE|CANCELLED)|RETRIES_EXCEEDED|INVALID_HANDLE", message):
         return SparkUnavailableError(
             f"{server}: the Spark Connect server is unavailable or has restarted ({cause})",
-            hint="check the address and that the server is running, then run the command again",
+            hint=Text("check the address and that the server is running, then {}", TRY_AGAIN),
         )
     if found := _PYTHON_FAILURE.search(message):
         return SparkError(

@@ -143,8 +143,10 @@ def _require_enough_rows(report: ValidationReport, max_quarantined: float) -> No
         raise ContractError(
             f"{report.quarantined:,} of {report.rows:,} rows ({share:.0%}) violate the schema, "
             f"but `max_quarantined` allows {max_quarantined:.0%}: "
-            f"{format_reasons(report.reasons, report.examples)}; {_find_remedy(report)}",
+            f"{format_reasons(report.reasons, report.examples)}",
+            hint=_find_remedy(report),
             code="TooManyQuarantined",
+            params={"quarantined": str(report.quarantined), "rows": str(report.rows)},
         )
 
 

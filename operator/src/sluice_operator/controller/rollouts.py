@@ -63,11 +63,13 @@ class Rollouts:
         """
         body = self.cluster.get(MODEL_DEPLOYMENT, self.namespace, name)
         if body is None:
-            known = ", ".join(self.names()) or f"none; {self.advice_if_empty}".removesuffix("; ")
+            known = ", ".join(self.names())
             place = self.place or f"namespace {self.namespace}"
             raise SpecError(
-                f"{name}: deployment not found in {place}; existing deployments: {known}",
+                f"{name}: deployment not found in {place}; existing deployments: {known or 'none'}",
+                hint="" if known else self.advice_if_empty,
                 code="DeploymentNotFound",
+                params={"deployment": name},
             )
         return body
 

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
+from sluice_base.text import Text
 from sluice_kube.errors import ExternalError
 
 from sluice_operator.laptop.home import Home
@@ -70,7 +71,7 @@ def already_running_error(home: Home, pid: int | str) -> AlreadyRunningError:
     """Return the error for a second controller, including how to resolve it."""
     return AlreadyRunningError(
         f"{home.root}: Sluice is already running (pid {pid or 'unknown'})",
-        hint="run `sluice down` first, or choose another state directory with --home",
+        hint=Text("run {sluice down} first, or choose another state directory with {--home}"),
     )
 
 

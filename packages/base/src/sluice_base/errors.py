@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from copy import copy
 from typing import Any, Final, Self
 
-from sluice_base.text import get_text
+from sluice_base.text import dump_text, get_text, load_text
 
 CODE_MARK: Final = "Error code: "
 """The start of the log line with which a process passes the code of its error to its parent."""
@@ -54,6 +54,11 @@ class CodedError(Exception):
         other.hint, other.args = hint, (self.problem + "; " + hint,)
         return other
 
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON values, from which `load_error` restores the error in another process."""
+        texts = {"problem": dump_text(self.problem), "hint": dump_text(self.hint)}
+        return {"code": self.code, **texts, "params": self.params}
+
     def __reduce__(self) -> tuple[Any, ...]:  # type: ignore[explicit-override]  # needs Python 3.12
         """Copy and pickle without calling the constructor, whose parameters differ by subclass."""
         return _restore, (type(self), self.args), self.__dict__
@@ -61,6 +66,12 @@ class CodedError(Exception):
 
 class InvalidValueError(CodedError, ValueError):
     """A field or setting has an invalid value. Validators raise it for pydantic to collect."""
+
+
+def load_error(values: Mapping[str, Any]) -> CodedError:
+    """Return the error that `to_dict` has converted, as the base class."""
+    problem, hint = load_text(values["problem"]), load_text(values["hint"])
+    return CodedError(problem, code=values["code"], hint=hint, params=values["params"])
 
 
 def _restore(kind: type[CodedError], args: tuple[object, ...]) -> CodedError:

@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from string import Formatter
 from typing import Any, Self
 
@@ -34,6 +34,8 @@ class Phrase:
 
 
 Part = str | Command | Option | Phrase
+USE_CLUSTER = Phrase(cli="add -n NAMESPACE", python="use `Client(namespace=...)`")
+TRY_AGAIN = Phrase(cli="run the command again", python="try again")
 
 
 class Text(str):
@@ -79,7 +81,8 @@ def get_text(error: BaseException) -> str:
     match error.args:
         case [Text() as text]:
             return text
-    return str(error)
+        case _:
+            return str(error)
 
 
 def format_part(part: Part) -> str:
@@ -93,6 +96,20 @@ def format_part(part: Part) -> str:
             return part.cli
         case str():
             return part
+
+
+def dump_text(text: str) -> list[Any]:
+    """Return the parts of a text as JSON values."""
+    parts = Text("{}", text).parts
+    return [one if isinstance(one, str) else [type(one).__name__, asdict(one)] for one in parts]
+
+
+def load_text(parts: Iterable[Any]) -> Text:
+    """Return the text that `dump_text` has converted."""
+    kinds = {kind.__name__: kind for kind in (Command, Option, Phrase)}
+    return join_texts(
+        "", (one if isinstance(one, str) else kinds[one[0]](**one[1]) for one in parts)
+    )
 
 
 def _split(template: str, values: Iterator[object]) -> Iterator[Part]:
@@ -111,7 +128,3 @@ def _to_parts(value: object, spec: str) -> tuple[Part, ...]:
     if isinstance(value, Text):
         return value.parts
     return (value if isinstance(value, Command | Option | Phrase) else format(value, spec),)
-
-
-USE_CLUSTER = Phrase(cli="add -n NAMESPACE", python="use `Client(namespace=...)`")
-TRY_AGAIN = Phrase(cli="run the command again", python="try again")

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from sluice.services.messages.notices import Listener, listen_to_process
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render
 
 _SENDING: Final = threading.Lock()
 _STOP_SECONDS: Final = 15.0
@@ -46,7 +46,7 @@ def _interrupt_at_end_of_input(finished: threading.Event) -> None:
 
 
 def _notify(kind: str, text: str) -> None:
-    _send(kind, reword(text))
+    _send(kind, render(text))
 
 
 def _send(kind: str, value: Any) -> None:

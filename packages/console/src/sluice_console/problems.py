@@ -10,6 +10,7 @@ from sluice import errors
 from sluice.services.installation.access import is_api_server_down, is_login_rejected
 from sluice.services.messages.error_classes import choose_error_class
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice_base.masking import hide_passwords
 
 Result = TypeVar("Result")
 Backend = Literal["ledger", "model registry", "online store"]
@@ -48,6 +49,9 @@ class Problem:
     status: HTTPStatus
     message: str
     code: str = ""
+    cause: str = ""
+    hint: str = ""
+    """If there is a hint, the message consists of the cause and the hint."""
 
     @property
     def is_pending(self) -> bool:
@@ -71,7 +75,9 @@ def describe_error(error: Exception) -> Problem:
         message = f"The Kubernetes API server is not responding. Details: {format_message(error)}"
         return Problem(HTTPStatus.SERVICE_UNAVAILABLE, message, code)
     kind = type(error) if isinstance(error, errors.SluiceError) else choose_error_class(error, code)
-    return Problem(_STATUSES.get(kind, HTTPStatus.BAD_GATEWAY), format_message(error), code)
+    cause, hint = (hide_passwords(str(getattr(error, name, ""))) for name in ("problem", "hint"))
+    status = _STATUSES.get(kind, HTTPStatus.BAD_GATEWAY)
+    return Problem(status, format_message(error), code, cause, hint)
 
 
 def try_backend(backend: Backend, call: Callable[[], Result]) -> Result | Problem:

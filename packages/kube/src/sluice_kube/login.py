@@ -16,6 +16,7 @@ from urllib.parse import unquote, urlsplit
 import yaml
 from kubernetes.client import Configuration
 from kubernetes.config import ConfigException, load_incluster_config, load_kube_config
+from sluice_base.text import Text
 from typing_extensions import override
 from urllib3 import make_headers
 
@@ -94,8 +95,12 @@ def login(kubeconfig: Path | None = None, context: str = "") -> Login:
     except LOGIN_ERRORS as error:
         raise _login_error(
             error,
-            f"{kubeconfig or 'cannot log in to a cluster'}: {error}; pass --kubeconfig, set"
-            " KUBECONFIG, or run in a Pod with a ServiceAccount",
+            Text(
+                "{}: {}; pass {--kubeconfig}, set KUBECONFIG, or run in a Pod with a"
+                " ServiceAccount",
+                kubeconfig or "cannot log in to a cluster",
+                error,
+            ),
         ) from error
     return configuration
 
@@ -132,7 +137,7 @@ def default_namespace(kubeconfig: Path | None = None, context: str = "") -> str:
         named = read_kubeconfig(kubeconfig, context).namespace
     except LOGIN_ERRORS as error:
         raise _login_error(
-            error, f"{kubeconfig or 'kubeconfig'}: {error}; pass --namespace"
+            error, Text("{}: {}; pass {--namespace}", kubeconfig or "kubeconfig", error)
         ) from error
     # In a Pod, kubectl does the same regardless of which cluster the kubeconfig points to.
     own = "" if kubeconfig or context else own_namespace()

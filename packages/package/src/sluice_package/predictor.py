@@ -129,7 +129,7 @@ class CompiledPredictor(BasePredictor):
         try:
             outputs = self._model.predict_outputs(columns, self._rule, self._class_texts)
         except SessionError as error:
-            raise NoAnswerError.wrap(error) from error
+            raise NoAnswerError(str(error), code=error.code) from error
         if self._classes is None:
             return self._add_interval(outputs.prediction)
         predictions, confidences = self._model.decode(outputs)

@@ -4,8 +4,8 @@ from datetime import timedelta
 from typing import Any, Final
 
 from sluice._base import ClientBase
-from sluice._boundary import public
-from sluice._options import require_text, use_arguments
+from sluice._boundary import public, translate_errors
+from sluice._options import require_text
 from sluice.errors import InvalidInputError
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult
 
@@ -90,7 +90,7 @@ class Approvals(ClientBase):
         """Waive a request's unmet conditions for up to 24 hours. Gates still apply."""
         return self._decide(request, "Override", role=None, reason=reason, expires=expires, by=by)
 
-    @use_arguments(_ARGUMENTS)
+    @translate_errors(_ARGUMENTS)
     def _decide(self, request: object, decision: str, **options: Any) -> DecisionResult:
         from sluice.services.approvals.decisions import parse_intent, record_decision
         from sluice.services.approvals.requests import attach_missing

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import PathLike, make_absolute
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._display import format_card, format_table
 from sluice._monitoring_results import build_drift_frame, build_frame
-from sluice._options import use_arguments, warn_all
+from sluice._options import warn_all
 from sluice._pipeline import Schedule, build_schedule
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
@@ -163,31 +163,31 @@ class RemoteBatch:
     @public
     def run_pod(self, *, progress: bool = False) -> BatchResult:
         """Run the batch in a Pod, without Kubeflow, and wait for its result."""
-        with use_arguments(ARGUMENTS), show_progress(is_shown=progress):
+        with translate_errors(ARGUMENTS), show_progress(is_shown=progress):
             return build_result(self._batch.run_pod())
 
     @public
     def start(self, *, wait: bool = True, progress: bool = False) -> BatchRun:
         """Run the batch in Kubeflow, which keeps the result."""
-        with use_arguments(ARGUMENTS), show_progress(is_shown=progress):
+        with translate_errors(ARGUMENTS), show_progress(is_shown=progress):
             _, run = self._batch.start(wait=wait)
         return BatchRun(id=run["run"], state=str(run["state"]), url=run["address"])
 
     @public
     def schedule(self, cron: str) -> Schedule:
         """Run the batch in Kubeflow on a cron schedule, in UTC. This replaces its old schedule."""
-        with use_arguments(ARGUMENTS):
+        with translate_errors(ARGUMENTS):
             name, made = self._batch.schedule(cron)
         return build_schedule(name, made)
 
     @public
     def unschedule(self) -> bool:
         """Stop the recurring runs of the batch, and return whether it had a schedule."""
-        with use_arguments(ARGUMENTS):
+        with translate_errors(ARGUMENTS):
             return self._batch.unschedule()
 
     @public
     def compile(self, path: PathLike) -> None:
         """Write the batch to a file, as a Kubeflow pipeline."""
-        with use_arguments(ARGUMENTS):
+        with translate_errors(ARGUMENTS):
             self._batch.write_pipeline(make_absolute(path))

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from sluice._base import PathLike, make_absolute
 from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
-from sluice._options import format_source, to_location, to_names, use_arguments
+from sluice._options import format_source, to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services.installation.model_version import ModelVersion
@@ -85,7 +85,7 @@ class Batches(Models):
 
         shown: dict[str, str] = {}
         with (
-            use_arguments(ARGUMENTS, shown),
+            translate_errors(ARGUMENTS, shown),
             show_progress(is_shown=progress),
             ExitStack() as stack,
         ):

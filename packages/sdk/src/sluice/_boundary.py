@@ -1,16 +1,19 @@
 """Translates the errors of Sluice's units into the exceptions of the Python API."""
 
+import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import wraps
 from typing import ParamSpec, TypeVar
 
+from sluice_base.masking import hide_passwords
+
 from sluice import errors
 from sluice._environment_defaults import TEMPORARY_DEFAULTS
 from sluice._interrupts import protect_imports
 from sluice.services.messages.error_classes import choose_error_class
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.error_messages import KNOWN_ERRORS, build_text
+from sluice.services.messages.python_wording import render
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -31,20 +34,38 @@ def public(function: Callable[P, R]) -> Callable[P, R]:
 
 
 @contextmanager
-def translate_errors(arguments: Mapping[str, str] | None = None) -> Iterator[None]:
+def translate_errors(
+    arguments: Mapping[str, str] | None = None, files: Mapping[str, str] | None = None
+) -> Iterator[None]:
     """Raise a known error of the block as a public exception, worded for a Python caller.
 
     Args:
         arguments: The Python argument for each flag that is specific to the called method.
+        files: What to call each temporary file. The block can add entries.
     """
+
+    def show(text: str) -> str:
+        text = render(text, arguments)
+        for path, name in (files or {}).items():
+            for form in sorted((path, os.path.relpath(path)), key=len, reverse=True):
+                text = text.replace(form, name)
+        return hide_passwords(text)
+
     try:
         yield
     except errors.SluiceError as error:
-        error.args = (reword(str(error), arguments),)
+        _copy_texts(error, error, show)
         raise
     except KNOWN_ERRORS as error:
-        code = getattr(error, "code", "")
-        message = reword(format_message(error), arguments)
+        code, cause = getattr(error, "code", ""), getattr(error, "cause_code", "")
+        translated = choose_error_class(error, code)(code=code, cause_code=cause)
+        _copy_texts(error, translated, show)
         # The original is not chained, because its message may contain the password of a URL.
-        kind, cause = choose_error_class(error, code), getattr(error, "cause_code", "")
-        raise kind(message, code=code, cause_code=cause) from None
+        raise translated from None
+
+
+def _copy_texts(error: Exception, to: errors.SluiceError, show: Callable[[str], str]) -> None:
+    message = build_text(error)
+    to.args = (show(message),)
+    to.problem, to.hint = show(getattr(error, "problem", message)), show(getattr(error, "hint", ""))
+    to.params = {name: show(value) for name, value in getattr(error, "params", {}).items()}

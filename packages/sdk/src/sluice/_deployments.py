@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
-from sluice._boundary import public
-from sluice._options import require_text, use_arguments
+from sluice._boundary import public, translate_errors
+from sluice._options import require_text
 from sluice._rollout import Rollout, check_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
 from sluice.services.installation.model_version import ModelVersion
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render_stored
 
 if TYPE_CHECKING:
     from sluice_core.api.load import Documents
@@ -35,7 +35,7 @@ class Deployments(ClientBase):
     """The methods of `Client` for deployments and rollouts."""
 
     @public
-    @use_arguments(_ARGUMENTS)
+    @translate_errors(_ARGUMENTS)
     def deploy(
         self,
         model: ModelVersion | str,
@@ -96,7 +96,7 @@ class Deployments(ClientBase):
         return Rollout(name=name, _target=self._target, _model=exact)
 
     @public
-    @use_arguments(_ARGUMENTS)
+    @translate_errors(_ARGUMENTS)
     def write_deployment(
         self,
         name: str,
@@ -130,7 +130,7 @@ class Deployments(ClientBase):
         return make_absolute(path)
 
     @public
-    @use_arguments(_ARGUMENTS)
+    @translate_errors(_ARGUMENTS)
     def apply(self, manifest: Manifest) -> list[Rollout]:
         """Apply deployments, templates and governance objects. Return each deployment's rollout.
 
@@ -182,7 +182,7 @@ class Deployments(ClientBase):
         from sluice.services.policy.plan import build_plans, list_notes
         from sluice.services.policy.plan_forecast import LabelTraffic
 
-        with use_arguments(_PLAN_ARGUMENTS):
+        with translate_errors(_PLAN_ARGUMENTS):
             delay = parse_label_delay(label_delay)
             traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=delay)
         wanted, file = _load(manifest)
@@ -191,7 +191,7 @@ class Deployments(ClientBase):
                 name=one["name"],
                 strategy=one["strategy"],
                 judges_quality=one["quality"]["required"],
-                notes=tuple(map(reword, list_notes(one))),
+                notes=tuple(map(render_stored, list_notes(one))),
                 details=one,
             )
             for one in build_plans(
@@ -238,7 +238,7 @@ class Deployments(ClientBase):
         return Rollout(name=name, _target=self._target)
 
     @public
-    @use_arguments(_ARGUMENTS)
+    @translate_errors(_ARGUMENTS)
     def up(
         self, *, port: int | None = None, host: str | None = None, metrics_port: int | None = None
     ) -> str:

@@ -192,7 +192,7 @@ def blame_file() -> Iterator[None]:
     except StoreError:
         raise
     except LedgerError as error:
-        raise InvalidInputError(str(error), code=error.code) from None
+        raise InvalidInputError(error.problem, hint=error.hint, code=error.code) from None
 
 
 def _locate(path: PathLike) -> str:

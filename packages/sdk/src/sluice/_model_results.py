@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import override
 
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._display import format_card, format_table
-from sluice._options import use_arguments, warn_all
+from sluice._options import warn_all
 from sluice.errors import InvalidInputError
 from sluice.services.installation.model_version import ModelVersion
 
@@ -83,7 +83,7 @@ class Model:
             raise InvalidInputError(
                 f"`errors` is {errors!r}", hint="pass 'raise' or 'report'", code="InvalidValue"
             )
-        with use_arguments(_ARGUMENTS):
+        with translate_errors(_ARGUMENTS):
             frame = to_frame(table, "table")
             result, warnings = self._loaded.predict(frame, probabilities=probabilities)
         warn_all(warnings, _ARGUMENTS)

@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
-from sluice._options import format_source, to_location, to_names, use_arguments, warn_all
+from sluice._options import format_source, to_location, to_names, warn_all
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services.installation.model_version import ModelVersion
@@ -67,7 +67,7 @@ class Models(ClientBase):
         """
         from sluice.services.packages.loading import LoadedModel
 
-        with use_arguments(_ARGUMENTS):
+        with translate_errors(_ARGUMENTS):
             folder = to_location(base or Path(), "base")
             loaded = LoadedModel(self._locate_model(model, registry), folder)
             package = loaded.package
@@ -151,7 +151,7 @@ class Models(ClientBase):
         shown: dict[str, str] = {}
         target, features = str(target), to_names(features)
         with (
-            use_arguments(_ARGUMENTS, shown),
+            translate_errors(_ARGUMENTS, shown),
             show_progress(is_shown=progress),
             ExitStack() as files,
         ):
@@ -214,7 +214,7 @@ class Models(ClientBase):
         from sluice.services.packages.versions import ListedVersion, list_versions
 
         opened = open_registry(self._target, self._workspace, None, store=False)
-        with use_arguments(_ARGUMENTS), opened as registry:
+        with translate_errors(_ARGUMENTS), opened as registry:
             rows = [astuple(one) for one in list_versions(registry, name)]
         return pd.DataFrame(rows, columns=[one.name for one in fields(ListedVersion)]).set_index(
             "uri"
@@ -230,7 +230,7 @@ class Models(ClientBase):
         from sluice.services.installation.registry_access import open_registry
 
         opened = open_registry(self._target, self._workspace, None, store=False)
-        with use_arguments(_ARGUMENTS), opened as registry:
+        with translate_errors(_ARGUMENTS), opened as registry:
             return self._build_version(registry.find_version(str(uri)))
 
     @public
@@ -250,7 +250,10 @@ class Models(ClientBase):
         from sluice.services.packages.export import export_package
         from sluice.services.packages.loading import open_package
 
-        with use_arguments(_ARGUMENTS), open_package(self._locate_model(model, registry)) as found:
+        with (
+            translate_errors(_ARGUMENTS),
+            open_package(self._locate_model(model, registry)) as found,
+        ):
             uri, package = found
             bundle = export_package(package, uri, None if to is None else make_absolute(to))
         return EdgeBundle(
@@ -270,7 +273,7 @@ class Models(ClientBase):
         """
         from sluice.services.packages.integrity import verify_folder, verify_version
 
-        with use_arguments(_ARGUMENTS):
+        with translate_errors(_ARGUMENTS):
             location = self._locate_model(model).model
             if location.startswith("models:"):
                 with self._open_model_registry(model) as registry:
@@ -307,7 +310,7 @@ class Models(ClientBase):
             raise InvalidInputError(
                 f"{missing[0]}: not a folder", hint="correct `copies`", code="InvalidValue"
             )
-        with use_arguments(_ARGUMENTS | {"--from": "copies"}):
+        with translate_errors(_ARGUMENTS | {"--from": "copies"}):
             located = self._locate_model(model)
             with self._open_model_registry(model, registry) as opened:
                 done = repair_package(located.model, opened, [*folders, located.workspace])

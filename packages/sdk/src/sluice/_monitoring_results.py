@@ -13,7 +13,7 @@ from sluice._rollout import check_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render_stored
 from sluice.services.messages.text import hide_passwords
 
 if TYPE_CHECKING:
@@ -117,7 +117,7 @@ class MonitorReport:
 
         status = self._view.status
         rows = format_signals(status, is_outdated=self.state == OUTDATED) if status else []
-        return [tuple(map(reword, row)) for row in rows]
+        return [tuple(map(render_stored, row)) for row in rows]
 
     def _repr_html_(self) -> str:
         from sluice.services.monitor import wording
@@ -147,7 +147,7 @@ def build_report(target: Target, view: "MonitorView") -> MonitorReport:
     return MonitorReport(
         name=view.name,
         state=view.state,
-        message=reword(view.message),
+        message=render_stored(view.message),
         model=hide_passwords(status.uri),
         rows=status.rows,
         checked_at=status.checked_at,
@@ -327,7 +327,7 @@ def build_retraining(target: Target, run: "Run") -> Retraining:
         outcome=str(run.outcome),
         model=run.status.model or None,
         cause=format_cause(run),
-        message=reword(format_detail(run)),
+        message=render_stored(format_detail(run)),
         started_at=run.status.started_at,
         is_finished=run.settled_at is not None,
         _target=target,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import format_card, format_table
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -109,7 +109,7 @@ def build_impact(found: Mapping[str, Any], arguments: Mapping[str, str]) -> Impa
         return _to_frame(columns, ([convert_cell(row[name]) for name in columns] for row in rows))
 
     def convert_cell(value: object) -> object:
-        return reword(str(value), arguments) if isinstance(value, str) else value
+        return render(value, arguments) if isinstance(value, str) else value
 
     steps = ({"project": one["file"], **step} for one in found["projects"] for step in one["steps"])
     return Impact(
@@ -119,7 +119,7 @@ def build_impact(found: Mapping[str, Any], arguments: Mapping[str, str]) -> Impa
         steps=convert(steps, "project", "name", "effect", "why"),
         models=convert(found["models"], "uri", "aliases", "role", "why"),
         deployments=convert(found["deployments"], "name", "reasons", "retrains", "retraining"),
-        not_inspected=tuple(reword(gap, arguments) for gap in found["notLookedAt"]),
+        not_inspected=tuple(render(gap, arguments) for gap in found["notLookedAt"]),
         details=found,
     )
 

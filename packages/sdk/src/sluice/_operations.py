@@ -1,9 +1,7 @@
 """Rehearsals, impact analysis, diagnosis and backups."""
 
 import os
-import re
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, replace
 from datetime import timedelta
 from enum import StrEnum
@@ -12,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from sluice._base import ClientBase, PathLike, make_absolute
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._operation_results import (
     Backup,
     Diagnosis,
@@ -23,9 +21,9 @@ from sluice._operation_results import (
     build_diagnosis,
     build_impact,
 )
-from sluice._options import require_text, to_location, to_names, use_arguments
+from sluice._options import require_text, to_location, to_names
 from sluice._rollout import show_progress
-from sluice.errors import InvalidInputError, SluiceError
+from sluice.errors import InvalidInputError
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
@@ -139,7 +137,7 @@ class Operations(ClientBase):
             target=target,
             typed=frozenset(given),
         )
-        with use_arguments(_REHEARSE), show_progress(is_shown=progress):
+        with translate_errors(_REHEARSE), show_progress(is_shown=progress):
             planned = rehearsal.Rehearsal(read_policy(_to_source(deployment), target), options)
             planned.run(rehearsal.log_count("rehearsing", planned.total))
         report = planned.build_report()
@@ -190,7 +188,7 @@ class Operations(ClientBase):
             workspace=self._workspace,
             registry=registry,
         )
-        with use_arguments(_IMPACT):
+        with translate_errors(_IMPACT):
             draft = make_absolute(to) if to else None
             found = trace_impact(scope, chosen, to_location(name, "name"), draft)
         return build_impact(found, _IMPACT)
@@ -269,7 +267,7 @@ class Operations(ClientBase):
         )
         method = None if verify is None else _choose(Method, verify, "verify")
         kept = None if keep is None else _to_count(keep, "keep", 1)
-        with _use_backup_arguments(), show_progress(is_shown=progress):
+        with translate_errors(_BACKUP), show_progress(is_shown=progress):
             created = tasks.create(to_location(location, "location"), installation)
             verification = tasks.verify(created, method) if method else None
             pruned = tasks.prune(created, kept, is_verified=verification is not None)
@@ -306,7 +304,7 @@ class Operations(ClientBase):
         from sluice.services.backup.verify_method import Method
 
         chosen = _choose(Method, method, "method")
-        with _use_backup_arguments(), show_progress(is_shown=progress):
+        with translate_errors(_BACKUP), show_progress(is_shown=progress):
             found = tasks.find(to_location(location, "location"), require_text(name, "name"))
             return build_backup(view.describe(found.manifest, tasks.verify(found, chosen)))
 
@@ -337,7 +335,7 @@ class Operations(ClientBase):
 
         installation = self._locate_parts(ledger, mlflow, skip)
         place, wanted = to_location(location, "location"), require_text(name, "name")
-        with _use_backup_arguments(), show_progress(is_shown=progress):
+        with translate_errors(_BACKUP), show_progress(is_shown=progress):
             restored, results = tasks.restore(place, wanted, installation)
         notes = tuple(note for result in results.values() for note in result.notes)
         for note in notes:
@@ -366,16 +364,6 @@ class Operations(ClientBase):
                 hint='use Client(namespace="sluice")',
                 code="ConflictingArguments",
             )
-
-
-@contextmanager
-def _use_backup_arguments() -> Iterator[None]:
-    try:
-        with use_arguments(_BACKUP):
-            yield
-    except SluiceError as error:
-        error.args = (re.sub(r"`skip` (\w+)", r'"\1" in `skip`', str(error)),)
-        raise
 
 
 def _to_source(deployment: object) -> Path | str | Mapping[str, Any]:

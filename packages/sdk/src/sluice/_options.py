@@ -2,15 +2,13 @@
 
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from sluice._base import make_absolute
-from sluice._boundary import translate_errors
-from sluice.errors import InvalidInputError, SluiceError
+from sluice.errors import InvalidInputError
 from sluice.services.messages.notices import warn
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render_stored
 
 
 def require_text(value: object, argument: str) -> str:
@@ -52,26 +50,4 @@ def format_source(path: str, options: Mapping[str, Any] | None, query: str = "")
 def warn_all(texts: Iterable[str], arguments: Mapping[str, str]) -> None:
     """Issue warnings that name Python arguments instead of command-line flags."""
     for text in texts:
-        warn(reword(text, arguments))
-
-
-@contextmanager
-def use_arguments(
-    arguments: Mapping[str, str], files: Mapping[str, str] | None = None
-) -> Iterator[None]:
-    """Raise the known errors of the block as public exceptions that name Python arguments.
-
-    Args:
-        arguments: The argument for each command-line flag.
-        files: What to call each temporary file. The block can add entries.
-    """
-    try:
-        with translate_errors(arguments):
-            yield
-    except SluiceError as error:
-        text = str(error)
-        for path, name in (files or {}).items():
-            for form in sorted((path, os.path.relpath(path)), key=len, reverse=True):
-                text = text.replace(form, name)
-        error.args = (text,)
-        raise
+        warn(render_stored(text, arguments))

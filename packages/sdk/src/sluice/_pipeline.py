@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import PathLike, make_absolute
-from sluice._boundary import public
-from sluice._options import require_text, use_arguments
+from sluice._boundary import public, translate_errors
+from sluice._options import require_text
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
@@ -110,5 +110,8 @@ class TrainingPipeline:
     def _resolve(self, *, kubeflow: bool) -> Iterator["PipelineOptions"]:
         from sluice.services.training.installation import resolve_options
 
-        with use_arguments(_ARGUMENTS), resolve_options(self._options, kubeflow=kubeflow) as found:
+        with (
+            translate_errors(_ARGUMENTS),
+            resolve_options(self._options, kubeflow=kubeflow) as found,
+        ):
             yield found

@@ -23,7 +23,7 @@ from sluice.errors import (
 )
 from sluice.services.installation.target import Target
 from sluice.services.messages import notices
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render
 
 if TYPE_CHECKING:
     from sluice.services.history.source import ReplayedAttempt
@@ -162,10 +162,10 @@ class Rollout:
             self._target, self.name, verb, reason, force=force, revision=revision
         )
         if result.state == "ignored":
-            raise RolloutError(f"{verb} was ignored: {result.warning}", code="ActionIgnored")
+            raise RolloutError(f"{verb} was ignored: " + result.warning, code="ActionIgnored")
         if result.state == "pending":
             raise WaitTimeoutError(
-                f"requested {result.summary}, but {result.warning}", code="ActionPending"
+                f"requested {result.summary}, but " + result.warning, code="ActionPending"
             )
         if result.warning:
             notices.warn(result.warning)
@@ -281,6 +281,6 @@ def show_progress(*, is_shown: bool) -> Iterator[None]:
     if not is_shown:
         yield
         return
-    listener = notices.Listener(inform=lambda text: print(reword(text), file=sys.stderr))  # noqa: T201 - requested
+    listener = notices.Listener(inform=lambda text: print(render(text), file=sys.stderr))  # noqa: T201 - requested
     with notices.listen(listener):
         yield

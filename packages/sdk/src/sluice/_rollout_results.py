@@ -9,7 +9,7 @@ from typing import Any
 from typing_extensions import override
 
 from sluice._display import format_card, format_table
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render_stored
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +80,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     return RolloutStatus(
         name=view["name"],
         phase=view["phase"],
-        message=reword(name_models(dict(view), view["message"])),
+        message=render_stored(name_models(dict(view), view["message"])),
         stable=uris.get(view["stable"]),
         candidate=uris.get(view["candidate"]),
         weight=view["weight"],
@@ -89,13 +89,13 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
                 name=one["name"],
                 verdict=one["verdict"],
                 samples=one.get("samples", 0),
-                explanation=reword(one["explanation"]),
+                explanation=render_stored(one["explanation"]),
                 concern=one.get("concern"),
             )
             for one in view.get("gates", ())
         ),
         details=view,
-        overturned=reword(describe_overturned(dict(view))) or None,
+        overturned=render_stored(describe_overturned(dict(view))) or None,
     )
 
 

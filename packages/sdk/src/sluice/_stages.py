@@ -4,9 +4,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
-from sluice._boundary import public
+from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
-from sluice._options import use_arguments
 
 if TYPE_CHECKING:
     from sluice.services.packages.keys import SigningKey
@@ -31,7 +30,7 @@ def create_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKe
     """
     from sluice.services.packages import keys
 
-    with use_arguments(_ARGUMENTS):
+    with translate_errors(_ARGUMENTS):
         return keys.create_key(make_absolute(file), name, stage)
 
 
@@ -40,7 +39,7 @@ def show_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKey"
     """Return the policy entry of a private or public key. See `create_key` for the arguments."""
     from sluice.services.packages import keys
 
-    with use_arguments(_ARGUMENTS):
+    with translate_errors(_ARGUMENTS):
         return keys.show_key(make_absolute(file), name, stage)
 
 
@@ -64,7 +63,7 @@ class Stages(Models):
         """
         from sluice.services.packages.signing import sign_model
 
-        with use_arguments(_ARGUMENTS), self._open_model_registry(model) as registry:
+        with translate_errors(_ARGUMENTS), self._open_model_registry(model) as registry:
             location = self._locate_model(model).model
             return sign_model(location, registry, _to_path(key), _to_path(signature))
 
@@ -128,7 +127,7 @@ class Stages(Models):
         """
         from sluice.services.stages.statements import verify_file
 
-        with use_arguments(_ARGUMENTS):
+        with translate_errors(_ARGUMENTS):
             wanted = {"stage": stage, "min_soak": min_soak, "digest": digest}
             return verify_file(self._target, make_absolute(file), key=_to_path(key), **wanted)
 
@@ -166,7 +165,7 @@ class Stages(Models):
             manifest=_to_path(file),
             digest=digest,
         )
-        with use_arguments(_ARGUMENTS):
+        with translate_errors(_ARGUMENTS):
             return promote_model(request)
 
 

@@ -23,7 +23,7 @@ from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, show_steps, warn
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render_stored
 from sluice.services.training.project_text import (
     PreparedProject,
     prepare_project,
@@ -107,8 +107,8 @@ def _run_here(
     run = add_evaluation(run, ModelPackage.open(result.built or result.package_path))
     return replace(
         run,
-        warnings=tuple(map(reword, warnings)),
-        notes=tuple(map(reword, (*prepared.findings, *run.notes, *summary.hints))),
+        warnings=tuple(map(render_stored, warnings)),
+        notes=tuple(map(render_stored, (*prepared.findings, *run.notes, *summary.hints))),
         project=prepared.text,
         report=result.report,
         quarantine=result.quarantine,
@@ -139,7 +139,7 @@ def _run_in_cluster(
     run = read_run(target, workspace, result["model"])
     return replace(
         run,
-        notes=tuple(map(reword, (*prepared.findings, *run.notes))),
+        notes=tuple(map(render_stored, (*prepared.findings, *run.notes))),
         project=prepared.text,
         _base=request.base,
     )
@@ -168,5 +168,5 @@ def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> 
         summary=found.verdict,
         step=found.data["step"],
         differences=tuple(found.data["differences"]),
-        notes=tuple(map(reword, found.notes)),
+        notes=tuple(map(render_stored, found.notes)),
     )

@@ -16,6 +16,7 @@ from typing import Any, Final
 from kfp import Client
 from kfp_server_api.exceptions import ApiException
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_components.credentials import strip_login
 from sluice_kube.connection import Connection
 from sluice_kube.errors import LoginError
@@ -115,7 +116,7 @@ class Kubeflow:
             raise KubeflowAccessError(
                 f"{TOKEN} is set, but the Kubeflow host is not, and the kubeconfig is not used"
                 " with a token",
-                hint="set `host` in cluster.yaml or pass --host",
+                hint=Text("set `host` in cluster.yaml or pass {--host}"),
                 code="MissingKubeflowHost",
             )
         self._pages = strip_login(pages or host).rstrip("/")
@@ -264,7 +265,7 @@ class Kubeflow:
         except LoginError as error:
             raise KubeflowAccessError(
                 f"{self._where}: {error.__cause__ or error}",
-                hint="set KUBECONFIG, set `host` in cluster.yaml, or pass --host",
+                hint=Text("set KUBECONFIG, set `host` in cluster.yaml, or pass {--host}"),
                 code="MissingCredentials",
             ) from error
         except HTTPError as error:

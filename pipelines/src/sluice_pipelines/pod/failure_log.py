@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from sluice_base.errors import CODE_MARK
+from sluice_base.errors import CODE_MARK, CodedError
 from sluice_components.step_failure import NOT_RETRIED
 
 from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
@@ -29,7 +29,7 @@ def _find_cause(lines: Sequence[str]) -> StepFailure:
         return StepFailure(problem.partition(POD_MARK)[2], code="PodFailed")
     if (raised := _find_last_exception(lines)) is not None:
         codes = [found[1] for line in lines if (found := _CODE.fullmatch(line.strip()))]
-        return explain_exception(*raised, codes[-1] if codes else "")
+        return explain_exception(*raised, CodedError(code=codes[-1]).to_dict() if codes else None)
     return explain_kill(next((line.strip() for line in reversed(lines) if line.strip()), ""))
 
 

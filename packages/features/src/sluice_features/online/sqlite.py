@@ -8,6 +8,8 @@ from itertools import repeat
 from pathlib import Path
 from typing import Any
 
+from sluice_base.text import Text
+
 from sluice_features.online.backend import STATUS, Change
 from sluice_features.online.errors import StoreError, StoreUnavailableError
 
@@ -216,8 +218,11 @@ class SqliteBackend:
     def _explain(self, error: Exception) -> StoreError:
         if getattr(error, "sqlite_errorname", "") == "SQLITE_FULL":
             return StoreError(
-                f"The disk of the online store {self.address} is full. Free some space, or "
-                "delete unused views with `sluice features prune`.",
+                Text(
+                    "The disk of the online store {} is full. Free some space, or delete unused"
+                    " views with {sluice features prune}.",
+                    self.address,
+                ),
                 code="StoreFull",
             )
         if isinstance(error, sqlite3.OperationalError | OSError):
@@ -226,8 +231,12 @@ class SqliteBackend:
                 "permissions and disk, and whether another process has locked it."
             )
         return StoreError(
-            f"{self._path} cannot be used as an online store: {error}. Choose another file. If it "
-            "is a damaged store, delete it and run `sluice features fill`.",
+            Text(
+                "{} cannot be used as an online store: {}. Choose another file. If it is a damaged"
+                " store, delete it and run {sluice features fill}.",
+                self._path,
+                error,
+            ),
             code="InvalidStoreFile",
         )
 

@@ -6,6 +6,8 @@ from functools import partial
 from numbers import Integral
 from typing import Any, Final, Self
 
+from sluice_base.text import Text
+
 from sluice_features.definition import ViewSpec
 from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
 from sluice_features.online.erasures import Erasures
@@ -207,9 +209,13 @@ class OnlineStore:
         stored, *values = reply
         if stored is None:
             raise ViewNotFilledError(
-                f"view {spec.name}: the online store {self.address} has no copy of this "
-                f"definition ({shorten_digest(spec.digest)}). It was never filled, or the store "
-                "lost its data. Run `sluice features fill`."
+                Text(
+                    "view {}: the online store {} has no copy of this definition ({}). It was"
+                    " never filled, or the store lost its data. Run {sluice features fill}.",
+                    spec.name,
+                    self.address,
+                    shorten_digest(spec.digest),
+                )
             )
         status = unpack_status(stored)
         earliest = status.stream.cutoff if status.stream else status.as_of

@@ -11,6 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import redis
 from redis import exceptions
+from sluice_base.text import Text
 
 from sluice_features.online.backend import Change
 from sluice_features.online.errors import StoreError, StoreUnavailableError
@@ -213,8 +214,11 @@ class ValkeyBackend:
             )
         if isinstance(error, exceptions.OutOfMemoryError):
             return StoreError(
-                f"{store} is out of memory. A fill needs room for a second copy of its view. "
-                "Raise maxmemory, or delete unused views with `sluice features prune`.",
+                Text(
+                    "{} is out of memory. A fill needs room for a second copy of its view. Raise"
+                    " maxmemory, or delete unused views with {sluice features prune}.",
+                    store,
+                ),
                 code="StoreFull",
             )
         if isinstance(error, exceptions.ResponseError) and (remedy := _find_remedy(error)):

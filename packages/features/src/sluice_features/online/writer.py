@@ -10,6 +10,8 @@ import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import compress
 
+from sluice_base.text import Text
+
 from sluice_features.online import erasures
 from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
 from sluice_features.online.erasures import Erasures
@@ -69,10 +71,15 @@ def check_source(current: ViewStatus | None, source: str) -> None:
     """Raise `StoreError` if a view's copy was filled from another source."""
     if current is not None and current.source != source:
         raise StoreError(
-            f"view {current.spec.name}: the online store has this definition from the source "
-            f"{current.source}, but this fill reads {source}. Models would get another table's "
-            "values. Rename one of the views or use a separate store. If the source has moved, "
-            "run `sluice features fill --replace-source`.",
+            Text(
+                "view {}: the online store has this definition from the source {}, but this fill"
+                " reads {}. Models would get another table's values. Rename one of the views or"
+                " use a separate store. If the source has moved, run"
+                " {sluice features fill --replace-source}.",
+                current.spec.name,
+                current.source,
+                source,
+            ),
             code="ViewSourceChanged",
         )
 

@@ -12,6 +12,7 @@ from datetime import datetime
 from hashlib import sha256
 from typing import Self
 
+from sluice_base.text import Text
 from typing_extensions import override
 
 from sluice_ledger.errors import LedgerError
@@ -47,8 +48,10 @@ class PublicKey:
         if found and str(key := cls(found[1], b64decode(found[2])[1:])) == text:
             return key
         raise LedgerError(
-            "invalid public key of an audit log: expected NAME+ID+KEY, as shown by"
-            " `sluice audit checkpoint`",
+            Text(
+                "invalid public key of an audit log: expected NAME+ID+KEY, as shown by"
+                " {sluice audit checkpoint}"
+            ),
             code="InvalidAuditKey",
         )
 
@@ -129,8 +132,12 @@ def parse_checkpoints(text: str, source: str) -> list[Checkpoint]:
         if not (found and (time := _parse_time(found[4]))):
             line = text.count("\n", 0, position) + 1
             raise LedgerError(
-                f"{source}:{line}: not a signed checkpoint; expected the log's name, size and root"
-                " hash, a time and a signature, as written by `sluice audit checkpoint`",
+                Text(
+                    "{}:{}: not a signed checkpoint; expected the log's name, size and root hash,"
+                    " a time and a signature, as written by {sluice audit checkpoint}",
+                    source,
+                    line,
+                ),
                 code="InvalidCheckpoint",
             )
         lines = map(str.split, found[5].splitlines())

@@ -11,6 +11,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
+from sluice_base.text import Text
+
 from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey
 from sluice_ledger.errors import LedgerError
 
@@ -62,7 +64,7 @@ class KeyAnnouncement:
         except (KeyError, TypeError, ValueError, LedgerError) as error:
             raise LedgerError(
                 "a key entry of the audit log is damaged",
-                hint="run `sluice audit verify`",
+                hint=Text("run {sluice audit verify}"),
                 code="AuditLogDamaged",
             ) from error
 

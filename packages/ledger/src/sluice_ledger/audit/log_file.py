@@ -11,6 +11,7 @@ from typing import IO
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_json
+from sluice_base.text import Text
 
 from sluice_ledger.audit.interface import AuditLog
 from sluice_ledger.audit.records import MAX_BODY_BYTES, AuditRecord, LogPage
@@ -72,7 +73,7 @@ def read_log(path: Path) -> Iterator[LogPage]:
             if file.readline(_MAX_LINE_BYTES).strip() != HEADER:
                 raise LedgerError(
                     f"{path}: not an audit log",
-                    hint="create one with `sluice audit download`",
+                    hint=Text("create one with {sluice audit download}"),
                     code="InvalidAuditLogFile",
                 )
             yield from _read_pages(file)

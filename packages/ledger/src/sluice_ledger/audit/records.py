@@ -13,6 +13,7 @@ from hashlib import sha256
 from typing import NamedTuple
 
 from pydantic_core import to_json
+from sluice_base.text import Text
 
 from sluice_ledger.audit.entries import AuditEntry, AuditEvent, AuditKind, AuditPage, AuditQuery
 from sluice_ledger.audit.tree import hash_leaf
@@ -171,7 +172,7 @@ def decode_record(record: AuditRecord) -> AuditEntry:
     except (ValueError, TypeError, KeyError, OverflowError) as error:
         raise LedgerError(
             f"entry {record.sequence} of the audit log is damaged",
-            hint="run `sluice audit verify`",
+            hint=Text("run {sluice audit verify}"),
             code="AuditLogDamaged",
         ) from error
 

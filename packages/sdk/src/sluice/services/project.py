@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.problem import format_path
 from sluice_components.project.avro_schemas import is_schema_file, read_schema
@@ -44,7 +45,7 @@ def write_project_file(file: Path, text: str) -> None:
     except FileExistsError:
         raise ProjectError(
             f"{file} already exists",
-            hint="remove it, or choose another file with --file",
+            hint=Text("remove it, or choose another file with {--file}"),
             code="FileExists",
         ) from None
     except OSError:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
 from sluice_kube.errors import ClusterError, ForbiddenError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
@@ -92,6 +93,10 @@ def submit(
 def _warn_unattached(target: Target, model: Model, error: BaseException) -> None:
     uri = hide_passwords(model.uri)
     warn(
-        f"cannot attach the evidence of {uri}: {format_message(error)}. A user with access to the"
-        f" package can run {format_hint(target, 'stage', 'attest', uri)}"
+        Text(
+            "cannot attach the evidence of {}: {}. A user with access to the package can run {}",
+            uri,
+            format_message(error),
+            format_hint(target, "stage", "attest", uri),
+        )
     )

@@ -7,6 +7,7 @@ from typing import Final
 from uuid import uuid4
 
 from sluice_base.errors import InvalidValueError
+from sluice_base.text import Text
 from sluice_core.api.approval import MAX_OVERRIDE, ApprovalDecision, ApprovalRole, ModelApproval
 from sluice_core.api.load import parse_governance
 from sluice_core.errors import SpecError
@@ -72,7 +73,10 @@ def parse_intent(
         )
     if by is not None and target.is_cluster:
         raise SpecError(
-            "--as applies only to local mode, because a cluster records the authenticated user",
+            Text(
+                "{--as} applies only to local mode, because a cluster records the authenticated"
+                " user"
+            ),
             hint="omit it",
             code="ConflictingArguments",
         )
@@ -88,7 +92,9 @@ def parse_intent(
 
 def _identify(target: Target, by: str | None) -> str:
     if by is not None and not str(by).strip():
-        raise SpecError("--as is empty", hint="specify a name, or omit it", code="InvalidValue")
+        raise SpecError(
+            Text("{--as} is empty"), hint="specify a name, or omit it", code="InvalidValue"
+        )
     return choose_installation(target).find_user() if by is None else str(by).strip()
 
 
@@ -98,15 +104,17 @@ def _parse_lifetime(expires: str | timedelta | None, *, is_override: bool) -> ti
     try:
         lifetime = parse_option(expires)
     except InvalidValueError as error:
-        raise SpecError.wrap(error, "--expires: ") from None
+        raise SpecError.wrap(error, Text("{--expires}: ")) from None
     if lifetime < timedelta(seconds=1):
         raise SpecError(
-            "--expires must be at least 1s", hint="use a value such as 4h", code="InvalidValue"
+            Text("{--expires} must be at least 1s"),
+            hint="use a value such as 4h",
+            code="InvalidValue",
         )
     if is_override and lifetime > MAX_OVERRIDE:
         raise SpecError(
             "an override lasts at most 24 hours",
-            hint="use a shorter --expires",
+            hint=Text("use a shorter {--expires}"),
             code="OverrideTooLong",
         )
     return lifetime
@@ -136,8 +144,13 @@ def check_intent(target: Target, request: ApprovalRequest, intent: Intent) -> No
     if intent.decision is ApprovalDecision.REVOKE and all(one.role != role for one in granted):
         missing = f"approval in the role {role}" if role else "override"
         raise SpecError(
-            f"{name}: {request.model.uri} has no {missing} to revoke. To object to the model, run"
-            f" {format_hint(target, 'reject', name)}",
+            Text(
+                "{}: {} has no {} to revoke. To object to the model, run {}",
+                name,
+                request.model.uri,
+                missing,
+                format_hint(target, "reject", name),
+            ),
             code="NothingToRevoke",
         )
 

@@ -10,6 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.compatibility import Compatibility
@@ -212,9 +213,13 @@ def read_subject(place: Namespace, name: str, *, stable: bool) -> tuple[Object, 
         missing = "has no stable model" if stable else "has an alias that is not resolved yet"
         raise SpecError(f"{name} {missing}, so there is nothing to decide", code="NoRevision")
     raise SpecError(
-        f"{name} needs no approval, because no GovernancePolicy governs the namespace"
-        f" {place.rollouts.namespace} and it has no preview step. To pass an approval step, run"
-        f" {format_hint(place.target, 'rollout', 'promote', name)}",
+        Text(
+            "{} needs no approval, because no GovernancePolicy governs the namespace {} and it has"
+            " no preview step. To pass an approval step, run {}",
+            name,
+            place.rollouts.namespace,
+            format_hint(place.target, "rollout", "promote", name),
+        ),
         code="NotGoverned",
     )
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_ledger.audit import AuditKind, AuditQuery
 from sluice_ledger.audit.checkpoint import Checkpoint
 from sluice_ledger.audit.copies import Checkpointer, append_checkpoint
@@ -48,7 +49,9 @@ def make_checkpoint(target: Target, url: str | None, to: Path | None) -> SignedC
         else:
             raise LedgerError(
                 "a database does not have the key that signs checkpoints",
-                hint="specify the URL of the ledger service, or the state directory with --home",
+                hint=Text(
+                    "specify the URL of the ledger service, or the state directory with {--home}"
+                ),
                 code="AuditKeyMissing",
             )
         if checkpoint is None:
@@ -65,7 +68,7 @@ def make_checkpoint(target: Target, url: str | None, to: Path | None) -> SignedC
     if not (key := next(filter(checkpoint.is_signed_by, keys), None)):
         raise LedgerError(
             "the stored checkpoint has no valid signature",
-            hint="run `sluice audit verify`",
+            hint=Text("run {sluice audit verify}"),
             code="AuditLogDamaged",
         )
     return SignedCheckpoint(checkpoint=checkpoint, key=str(key))

@@ -9,6 +9,7 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.workspace import AUDIT_FOLDER
 from sluice_core.user import find_login, find_user
 from sluice_kube.errors import SluiceError
@@ -143,8 +144,12 @@ def _deliver(
         if getattr(error, "code", "") in _NO_LEDGER:
             return True
         warn(
-            f"cannot add to the audit log yet: {error}; the event waits in {folder.path} until you"
-            f" run `{target.format_command('audit', 'log')}`"
+            Text(
+                "cannot add to the audit log yet: {}; the event waits in {} until you run {}",
+                error,
+                folder.path,
+                target.name_command("audit", "log"),
+            )
         )
         return False
     return True

@@ -8,6 +8,7 @@ from typing import Any
 
 from pydantic_core import to_jsonable_python
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_kube.resources import Object
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 from sluice_ledger.queries import RequestQuery
@@ -66,7 +67,7 @@ def list_inventory(source: AuditSource) -> ServingHistory:
                 found = [_describe_live(history, trail.live[key], now)]
             rows += found
     if rows and not (source.url or choose_installation(source.target).is_running()):
-        warn("Sluice is not running, so these models do not serve requests until `sluice up`")
+        warn(Text("Sluice is not running, so these models do not serve requests until {sluice up}"))
     return ServingHistory(since=now, until=now, deployments=tuple(rows), gaps=tuple(gaps))
 
 
@@ -110,9 +111,11 @@ def trace_request(source: AuditSource, request_id: str, name: str | None = None)
         if not found:
             raise NotFoundError(
                 f"the ledger has no prediction for the request {request_id!r}",
-                hint="check the ID. A prediction arrives within seconds, and is deleted by"
-                " retention or an erasure. Requests of testers in a preview are not recorded. To"
-                " see what served at a known time, use `sluice audit at TIME`",
+                hint=Text(
+                    "check the ID. A prediction arrives within seconds, and is deleted by"
+                    " retention or an erasure. Requests of testers in a preview are not recorded."
+                    " To see what served at a known time, use {sluice audit at TIME}"
+                ),
                 code="RequestNotFound",
             )
         times = [one.time for one in found]
@@ -221,7 +224,9 @@ def resolve_model(trail: AuditTrail, model: str) -> str:
     if not digests:
         raise NotFoundError(
             f"the audit log has no digest for the model {model!r}",
-            hint="use a digest, a revision or models:/NAME/VERSION, as shown by `sluice audit log`",
+            hint=Text(
+                "use a digest, a revision or models:/NAME/VERSION, as shown by {sluice audit log}"
+            ),
             code="ModelVersionNotFound",
         )
     return digests[0]

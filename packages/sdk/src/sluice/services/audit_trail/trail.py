@@ -10,6 +10,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_kube.errors import RefusedError, SluiceError
 from sluice_kube.resources import (
     MODEL_APPROVAL,
@@ -89,8 +90,9 @@ class AuditTrail:
         if self.name and not grouped:
             raise NotFoundError(
                 f"the audit log has no deployment {self.name}",
-                hint=f"see `{self.source.target.format_command('audit', 'inventory')}`",
+                hint=Text("see {}", self.source.target.name_command("audit", "inventory")),
                 code="DeploymentNotFound",
+                params={"deployment": self.name},
             )
         return {
             key: DeploymentHistory(key, grouped[key], self.find_origin) for key in sorted(grouped)

@@ -9,6 +9,8 @@ from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import IO, Final
 
+from sluice_base.text import Text
+
 from sluice.services.backup.errors import BackupError, DamagedError, MissingError
 from sluice.services.backup.manifest import File, Manifest, NewerError, parse_manifest
 from sluice.services.backup.repository import MANIFEST, Repository
@@ -156,8 +158,12 @@ def _read_entry(repository: Repository, name: str) -> Entry:
             manifest = parse_manifest(name, source.read(_LONGEST_MANIFEST))
     except MissingError:
         problem = BackupError(
-            f"Backup {name} is incomplete: it has no {MANIFEST}, so it was interrupted or is still"
-            " being written. Choose another one from `sluice backup list`",
+            Text(
+                "Backup {} is incomplete: it has no {}, so it was interrupted or is still being"
+                " written. Choose another one from {sluice backup list}",
+                name,
+                MANIFEST,
+            ),
             code="BackupIncomplete",
         )
         return Entry(name=name, state=State.INCOMPLETE, problem=problem)

@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from itertools import filterfalse
 from typing import IO, Final
 
+from sluice_base.text import Text
 from sluice_base.times import format_micro_timestamp
 from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
 from sluice_kube.client import KubernetesClient
@@ -60,8 +61,9 @@ CANNOT_CREATE: Final = (
     " administrator to apply it"
 )
 APPROVALS_KEPT: Final = (
-    "ModelApprovals that stay in the backup, because only the approver can create one: {count}."
-    " Stable models stay approved. Run `sluice approvals` to list the candidates that are not"
+    "ModelApprovals that stay in the backup, because only the approver can create one:"
+    " {}. Stable models stay approved. Run {sluice approvals} to list the candidates"
+    " that are not"
 )
 _DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
 
@@ -124,7 +126,7 @@ class ClusterStore:
             counts[saved["kind"]] += is_restored
         for saved in filter(_is_deployment, _read(backup, file)):
             notes += self._release(saved, backup, now)
-        notes += [APPROVALS_KEPT.format(count=lost)] if lost else []
+        notes += [Text(APPROVALS_KEPT, lost)] if lost else []
         summary = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
         return Restored(summary=f"{summary or 'no objects'} restored", notes=tuple(notes))
 

@@ -1,5 +1,6 @@
 """Errors raised while creating or restoring a backup."""
 
+from sluice_base.text import Option, Text
 from sluice_kube.errors import SluiceError
 
 
@@ -24,7 +25,11 @@ class DamagedError(BackupError):
 
     def __init__(self, name: str, cause: str, *, code: str = "") -> None:
         super().__init__(
-            f"Backup {name} is damaged: {cause}. Choose another one from `sluice backup list`",
+            Text(
+                "Backup {} is damaged: {}. Choose another one from {sluice backup list}",
+                name,
+                cause,
+            ),
             code=code,
         )
 
@@ -34,7 +39,11 @@ class LiveDataError(BackupError):
 
     def __init__(self, found: str, part: str, *, code: str = "") -> None:
         super().__init__(
-            f"Cannot restore over live data: {found}. Restore into a new installation, or keep the"
-            f" existing data with --skip {part}",
+            Text(
+                "Cannot restore over live data: {}. Restore into a new installation, or keep the"
+                " existing data with {}",
+                found,
+                Option("--skip", str(part)),
+            ),
             code=code,
         )

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, AuditQuery, list_entries
 from sluice_ledger.audit.sql import SqlAuditLog
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
@@ -22,9 +23,9 @@ from sluice.services.backup.store import Restored
 
 _CARRIED_OVER: Final = AuditQuery(kinds=(AuditKind.POLICY, AuditKind.GAP))
 """What the new installation's operator has already recorded, and would not record again."""
-_NOT_RECORDED: Final = (
+_NOT_RECORDED: Final = Text(
     "the backup predates the audit log; once the ledger runs, record this restore with"
-    " `sluice audit record-restore`"
+    " {sluice audit record-restore}"
 )
 
 
@@ -41,7 +42,9 @@ class LedgerStore(DatabaseStore):
         restored = super().restore(backup, file)
         with self._connect() as connection:
             if not (log := _ConnectedLog(connection)).exists():
-                return replace(restored, notes=(*restored.notes, f"{file.name}: {_NOT_RECORDED}"))
+                return replace(
+                    restored, notes=(*restored.notes, Text("{}: {}", file.name, _NOT_RECORDED))
+                )
             event = AuditEvent(
                 id=backup.name,
                 time=datetime.now(UTC),

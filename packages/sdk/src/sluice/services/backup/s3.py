@@ -18,6 +18,7 @@ from botocore.exceptions import (  # type: ignore[import-untyped]
     NoCredentialsError,
     SSLError,
 )
+from sluice_base.text import TRY_AGAIN, Text
 from urllib3.exceptions import HTTPError
 
 from sluice.services.backup.errors import BackupError, MissingError, RefusedError
@@ -220,7 +221,7 @@ class Download:
         raise BackupError(
             f"{self._bucket.address}/{self._key}: the download was interrupted at byte"
             f" {self._offset} of {self.size}",
-            hint="check the object store, and run the command again",
+            hint=Text("check the object store, and {}", TRY_AGAIN),
             code="DownloadInterrupted",
         )
 

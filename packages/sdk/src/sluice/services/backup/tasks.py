@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from sluice_base.text import Option, Text
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 
@@ -55,19 +56,26 @@ class Installation:
         if part is Part.BUCKETS:
             if not bucket:
                 raise BackupError(
-                    "Specify the buckets with --bucket, or pass --skip buckets",
+                    Text("Specify the buckets with {--bucket}, or pass {--skip buckets}"),
                     code="MissingOption",
                 )
             return BucketStore(bucket)
         if not self.databases[part]:
             raise BackupError(
-                f"Specify the database with --{part} URL, or pass --skip {part}",
+                Text(
+                    "Specify the database with {}, or pass {}",
+                    Option(f"--{part}", "URL"),
+                    Option("--skip", str(part)),
+                ),
                 code="MissingOption",
             )
         named = [url for one, url in self.databases.items() if one not in self.skipped]
         if named.count(self.databases[part]) > 1:
             raise BackupError(
-                "--ledger and --mlflow point to the same database, but each service has its own",
+                Text(
+                    "{--ledger} and {--mlflow} point to the same database, but each service has"
+                    " its own"
+                ),
                 hint="check both URLs",
                 code="SharedDatabase",
             )
@@ -140,8 +148,10 @@ def restore(
     if name == LATEST and last and not last.passed:
         raise BackupError(
             f"The latest backup, {backup.name}, failed its verification",
-            hint="choose another one from `sluice backup list`, or name this one to restore it"
-            " anyway",
+            hint=Text(
+                "choose another one from {sluice backup list}, or name this one to restore it"
+                " anyway"
+            ),
             code="BackupFailedVerification",
         )
     plan: list[tuple[File, Store]] = [

@@ -9,6 +9,7 @@ from gzip import BadGzipFile
 from typing import Final
 
 import psycopg
+from sluice_base.text import Text
 from sluice_core.text import format_count
 
 from sluice.services.backup import buckets, cluster
@@ -68,7 +69,7 @@ def _record(backup: Backup, clock: Callable[[], datetime], **fields: object) -> 
     try:
         write_verification(backup.repository, backup.name, verification)
     except (BackupError, OSError) as error:  # the location may be read-only
-        backup.report(f"The result cannot be recorded for `sluice backup list`: {error}")
+        backup.report(Text("The result cannot be recorded for {sluice backup list}: {}", error))
     return verification
 
 
@@ -142,8 +143,12 @@ def _check_extensions(file: File, plan: Plan, server: ScratchServer) -> None:
             needed -= {name for (name,) in connection.execute(_TRUSTED)}
     if needed:
         raise UnverifiableError(
-            f"The tables of {file.name} need the extension {min(needed)}, which a test restore"
-            " cannot create; test the backup with `sluice backup restore` and a spare database",
+            Text(
+                "The tables of {} need the extension {}, which a test restore cannot create; test"
+                " the backup with {sluice backup restore} and a spare database",
+                file.name,
+                min(needed),
+            ),
             code="ExtensionUnavailable",
         )
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.errors import RegistrationError
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures, read_signatures
@@ -253,7 +254,13 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     choose_installation(target).apply(wanted, source="policy", base=Path.cwd(), on_applied=announce)
     if needs_token and target.is_cluster:
         hint = format_hint(target, "token", "create", name, "CLIENT")
-        warn(f"{name} requires a token, because the cluster's gateway may require one; run {hint}")
+        warn(
+            Text(
+                "{} requires a token, because the cluster's gateway may require one; run {}",
+                name,
+                hint,
+            )
+        )
 
 
 def _update(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:

@@ -9,6 +9,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.project.field_types import parse_duration
 from sluice_components.registry_address import find_local_path
@@ -95,7 +96,7 @@ def collect_garbage(
     if not (workspace.is_dir() or target.home.is_dir()):
         raise NotFoundError(
             f"there is no workspace {workspace} and no state directory {target.home}",
-            hint="check --workspace and --home",
+            hint=Text("check {--workspace} and {--home}"),
             code="NothingToCollect",
         )
     collector = _Collector(

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
+from sluice_base.text import USE_CLUSTER, Text
 from sluice_kube.errors import ExternalError
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.erasure import ErasureList
@@ -110,8 +111,11 @@ def reapply_if_restored(home: Path, workspace: Path) -> None:
     inform(f"The ledger was restored; erasing {format_count(len(missing), 'subject')} again")
     if problems := reapply(erasure).problems:
         raise ExternalError(
-            f"cannot repeat the erasures after a restore: {'; '.join(problems)}; then run"
-            f" `{erasure.target.format_command('erase', '--reapply')}`",
+            Text(
+                "cannot repeat the erasures after a restore: {}; then run {}",
+                "; ".join(problems),
+                erasure.target.name_command("erase", "--reapply"),
+            ),
             code="ErasureIncomplete",
         )
 
@@ -156,7 +160,9 @@ def _require_installation(erasure: Erasure) -> None:
     if not (choose_installation(erasure.target).exists() or erasure.workspace.exists()):
         raise LedgerError(
             f"there is no state directory {home.resolve()} and no workspace",
-            hint="add -n NAMESPACE for a cluster, or specify the state directory with --home",
+            hint=Text(
+                "{} for a cluster, or specify the state directory with {--home}", USE_CLUSTER
+            ),
             code="LedgerNotFound",
         )
 

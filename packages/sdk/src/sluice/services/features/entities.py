@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
+from sluice_base.text import USE_CLUSTER, Text
 from sluice_features.definition import ViewSpec
 from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.keys import parse_part, to_datetime
@@ -96,7 +97,7 @@ def _list_filled(store: OnlineStore) -> list[ViewStatus]:
         return stored
     raise NotFoundError(
         f"the online store {store.address} is empty",
-        hint="run `sluice features fill`, or add -n NAMESPACE for a cluster",
+        hint=Text("run {sluice features fill}, or {} for a cluster", USE_CLUSTER),
         code="ViewNotFound",
     )
 

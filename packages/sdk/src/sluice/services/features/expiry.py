@@ -1,5 +1,6 @@
 """Warns about a stored view whose events are all too old to be served."""
 
+from sluice_base.text import Text
 from sluice_features.online import ViewStatus
 from sluice_features.online.keys import to_datetime
 
@@ -13,7 +14,11 @@ def warn_if_expired(status: ViewStatus, at: int) -> None:
     spans += [spec.max_age] if spec.latest and spec.max_age is not None else []
     if spans and newest is not None and newest < at - max(spans):
         warn(
-            f"view {spec.name}: its newest event is from {to_datetime(newest):%Y-%m-%d %H:%M} UTC, "
-            "so every feature with a window or `max_age` is 0 or missing for all keys; update the "
-            "source, and run `sluice features fill`"
+            Text(
+                "view {}: its newest event is from {:%Y-%m-%d %H:%M} UTC, so every feature with a"
+                " window or `max_age` is 0 or missing for all keys; update the source, and run"
+                " {sluice features fill}",
+                spec.name,
+                to_datetime(newest),
+            )
         )

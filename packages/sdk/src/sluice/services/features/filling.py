@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
+from sluice_base.text import Text
 from sluice_components.materialize.stage import FillResult, fill_views, require_success
 from sluice_components.materialize.views import OnlineView
 from sluice_features.errors import FeatureError
@@ -103,7 +104,7 @@ def parse_interval(request: FillRequest, every: timedelta | str) -> float:
     seconds = parse_length(every) / 1e6
     if request.at is not None or seconds <= 0:
         raise InvalidInputError(
-            "--every needs a duration of at least 1s, and cannot be combined with --at",
+            Text("--every needs a duration of at least 1s, and cannot be combined with {--at}"),
             code="ConflictingArguments",
         )
     return seconds
@@ -140,9 +141,10 @@ def prepare_store(scope: Scope, store: OnlineStore) -> None:
 def _require_replay(result: FillResult) -> FillResult:
     if result.status or result.error:
         return result
-    message = (
-        f"view {result.view.spec.name}: the store has a copy from a later time, which an earlier "
-        "one never replaces; to replay history, specify a new store with --store"
+    message = Text(
+        "view {}: the store has a copy from a later time, which an earlier one never replaces;"
+        " to replay history, specify a new store with {--store}",
+        result.view.spec.name,
     )
     return replace(result, error=FeatureError(message, code="NewerCopyExists"))
 

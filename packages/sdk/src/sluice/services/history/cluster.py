@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from sluice_base.text import Text, get_text
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.resources import DEPLOYMENT_LABEL, ROLLOUT_RUN, Object
@@ -44,12 +45,16 @@ def _errors_for_users(namespace: str) -> Iterator[None]:
         yield
     except UnavailableError as error:
         raise UnavailableError(
-            f"{error}",
-            hint=f"check that `kubectl get rrun --namespace {namespace}` works, or select another"
-            " cluster with --kubeconfig or --context",
+            get_text(error),
+            hint=Text(
+                "check that `kubectl get rrun --namespace {}` works, or select another cluster"
+                " with {--kubeconfig} or {--context}",
+                namespace,
+            ),
             code=error.code,
         ) from error
     except ForbiddenError as error:
         raise ForbiddenError(
-            f"{error}, or select other credentials with --kubeconfig or --context", code=error.code
+            Text("{}, or select other credentials with {--kubeconfig} or {--context}", error),
+            code=error.code,
         ) from error

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from sluice_base.text import Text
+
 from sluice.services.impact.change import Use
 from sluice.services.impact.inventory import Deployment, Inventory, ProjectFile
 
@@ -76,7 +78,7 @@ def _predict_retraining(deployment: Deployment, uses: list[Use | None]) -> tuple
     if retraining.suspend:
         return False, "does not start: it is suspended"
     if not uses:
-        return None, "unknown: its project file was not read; specify it with --file"
+        return None, Text("unknown: its project file was not read; specify it with {--file}")
     causes = sorted({trigger for use in uses if use for trigger in use.triggers})
     if not causes:
         return False, "does not start: its project does not depend on the change"

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from sluice_base.text import Text
 from sluice_components.credentials import strip_login
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import join_address
@@ -149,7 +150,7 @@ def _drop_function(project: Project) -> Project:
 def _trace_any_edit(found: ProjectFile) -> Use:
     return Use(
         role=PROJECT,
-        why="any step may change; pass an edited copy with --to to see which do",
+        why=Text("any step may change; pass an edited copy with {--to} to see which do"),
         triggers=(Trigger.NEW_PARAMETERS,),
         steps=spread_change(found.graph, dict.fromkeys(found.graph, "depends on the edit")),
     )

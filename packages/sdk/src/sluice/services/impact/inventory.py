@@ -7,6 +7,7 @@ from functools import cached_property
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -141,7 +142,10 @@ def take_model_inventory(target: Target, workspace: Path, registry: str = "") ->
 def _add_deployments(found: Inventory, target: Target) -> None:
     if not choose_installation(target).exists():
         found.gaps.append(
-            f"deployments: there is no {target.home}; pass --home, or --namespace for a cluster"
+            Text(
+                "deployments: there is no {}; pass {--home}, or {--namespace} for a cluster",
+                target.home,
+            )
         )
         return
     for name, body in list_objects(open_rollouts(target), MODEL_DEPLOYMENT).items():
@@ -162,7 +166,9 @@ def _resolve_project(deployment: Deployment, target: Target) -> Deployment:
 
 def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> None:
     if not files:
-        found.gaps.append("steps: no sluice*.yaml was found; specify project files with --file")
+        found.gaps.append(
+            Text("steps: no sluice*.yaml was found; specify project files with {--file}")
+        )
     for file in sorted({file.resolve(): file for file in reversed(files)}.values()):
         with found.record_gap("project"):
             options = PipelineOptions(file=file, settings=None)
@@ -184,11 +190,13 @@ def _add_models(found: Inventory, scope: Scope) -> None:
             with open_registry(scope.target, scope.workspace) as registry:
                 read(registry.uri)
         except ClusterError as error:
-            found.gaps.append(f"models: {error}, or pass the URL of MLflow with --registry")
+            found.gaps.append(
+                Text("models: {}, or pass the URL of MLflow with {--registry}", error)
+            )
     elif "://" not in uri:
-        found.gaps.append("models: pass the URL of the MLflow server with --registry")
+        found.gaps.append(Text("models: pass the URL of the MLflow server with {--registry}"))
     elif (file := sqlite_file(uri)) and not file.exists():  # connecting would create it
-        found.gaps.append(f"models: there is no {file}; pass --workspace or --registry")
+        found.gaps.append(Text("models: there is no {}; pass {--workspace} or {--registry}", file))
     else:
         read(uri)
 

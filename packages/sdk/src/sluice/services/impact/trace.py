@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_components.project.yaml_document import read_document
@@ -29,8 +30,11 @@ def trace_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None) -> 
     is_project = kind is ChangeKind.FILE and _is_project_file(Path(name))
     if to is not None and not is_project:
         raise ProjectError(
-            f"{name}: no such project file; --to compares an existing project file with an edited"
-            " copy",
+            Text(
+                "{}: no such project file; {--to} compares an existing project file with an edited"
+                " copy",
+                name,
+            ),
             code="ProjectFileNotFound",
         )
     draft = load_project(to) if to else None

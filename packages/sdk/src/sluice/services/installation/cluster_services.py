@@ -15,6 +15,7 @@ from sluice_base.environment import (
     override_variables,
     read_user_variables,
 )
+from sluice_base.text import Text, get_text, join_texts
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.error_response import USER_REMEDY
 from sluice_kube.errors import ClusterError, ForbiddenError, UnavailableError
@@ -32,7 +33,7 @@ from sluice_kube.resources import (
 )
 from typing_extensions import override
 
-from sluice.services.installation.target import Backends, Target
+from sluice.services.installation.target import Backends, Target, name_namespace
 
 OPTIONS: Final = ClientOptions(
     user_agent="sluice-cli", field_manager="sluice-cli", connect_seconds=5.0, role=USER_REMEDY
@@ -113,7 +114,7 @@ class ClusterServices:
         target: Target | None = None,
     ) -> None:
         self.api, self.namespace = api, namespace
-        self._doctor = replace(target or Target(), namespace=namespace).format_command("doctor")
+        self._doctor = replace(target or Target(), namespace=namespace).name_command("doctor")
         self.place = f"namespace {namespace}" + (f" of context {context}" if context else "")
         """The namespace and context, for messages."""
         self._resources = resources
@@ -294,7 +295,7 @@ class ClusterServices:
             if error.code != "NoReadyPod":
                 raise
             raise UnavailableError(
-                f"{error}", hint=f"run `{self._doctor}` to see why", code=error.code
+                get_text(error), hint=Text("run {} to see why", self._doctor), code=error.code
             ) from error
         self._forwards[key] = self._resources.enter_context(closing(forward))
         self._resources.enter_context(PROXY_BYPASS)
@@ -317,7 +318,7 @@ class ClusterServices:
             return found
         raise ClusterError(
             f"there is no Service {name} in namespace {namespace}",
-            hint=f"check that this component is installed with `{self._doctor}`",
+            hint="check that this component is installed with " + self._doctor,
             code="ServiceNotFound",
         )
 
@@ -335,7 +336,7 @@ class ClusterServices:
                 raise
             raise ForbiddenError(
                 f"you may not list the Services in {self.place}",
-                hint="check -n and --context, or request this permission",
+                hint=Text("check {-n} and {--context}, or request this permission"),
                 code=error.code,
             ) from error
 
@@ -370,7 +371,9 @@ class ClusterServices:
     def _lacks(self, component: str) -> ClusterError:
         return ClusterError(
             f"the installation in {self.place} has no {component}",
-            hint=f"enable it in the Helm values, or run `{self._doctor}` to see what is installed",
+            hint=Text(
+                "enable it in the Helm values, or run {} to see what is installed", self._doctor
+            ),
             code="ComponentNotInstalled",
         )
 
@@ -397,9 +400,10 @@ class ClusterServices:
         others: list[str] = []
         with suppress(ClusterError):
             others = sorted({namespace_of(s) for s in self.api.list(SERVICE, selector=SELECTOR)})
-        advice = f"use {' or '.join(f'`-n {name}`' for name in others)}" if others else ""
+        choices = join_texts(" or ", map(name_namespace, others))
         return ClusterError(
-            f"Sluice is not installed in {self.place}; {advice or 'check -n and --context'}",
+            f"Sluice is not installed in {self.place}",
+            hint="use " + choices if others else Text("check {-n} and {--context}"),
             code="NotInstalled",
         )
 

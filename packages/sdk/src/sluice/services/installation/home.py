@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from sluice_base.text import USE_CLUSTER, Text
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError, hold_lock
@@ -20,8 +21,11 @@ def report_new_home(target: Target) -> Iterator[None]:
     yield
     if is_new and target.home.exists():
         warn(
-            f"created the state directory {target.home} for local mode; to use a cluster instead,"
-            " add -n NAMESPACE"
+            Text(
+                "created the state directory {} for local mode; to use a cluster instead, {}",
+                target.home,
+                USE_CLUSTER,
+            )
         )
 
 
@@ -41,7 +45,7 @@ def open_home(folder: Path) -> Home:
                 return home
             raise ExternalError(
                 f"{folder}: an older version of Sluice is running in this state directory",
-                hint="run `sluice down`, then `sluice up`",
+                hint=Text("run {sluice down}, then {sluice up}"),
                 code="OldVersionRunning",
             ) from error
     return home

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from sluice_base.text import USE_CLUSTER, Text
 from sluice_components.errors import RegistrationError
 from sluice_components.model_source import locate_version
 from sluice_components.register.repair import advise_repair
@@ -49,7 +50,7 @@ def open_workspace(workspace: Path) -> Any:
     if store is None or not store.exists():
         raise ModelNotFoundError(
             f"{workspace}: no model has been trained in this workspace",
-            hint="run `sluice train`, check --workspace, or add -n NAMESPACE for a cluster",
+            hint=Text("run {sluice train}, check {--workspace}, or {} for a cluster", USE_CLUSTER),
             code="EmptyWorkspace",
         )
     return connect(uri)
@@ -72,7 +73,7 @@ def build_resolver(uri: str) -> Resolve:
         if version is None:
             raise ModelNotFoundError(
                 f"{revision.name}: {uri} has no version {named.version} of {named.name}",
-                hint="run `sluice train`, or check --workspace",
+                hint=Text("run {sluice train}, or check {--workspace}"),
                 code="ModelVersionNotFound",
             )
         try:
@@ -139,7 +140,7 @@ class WorkspaceRegistry:
         if store is not None and not store.exists():
             raise RegistryError(
                 f"{store.parent}: no model has been trained in this workspace",
-                hint="run `sluice train`, or check the --workspace of `sluice up`",
+                hint=Text("run {sluice train}, or check the {--workspace} of {sluice up}"),
                 code="EmptyWorkspace",
             )
         try:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice_base.environment import read_user_variables
 from sluice_base.masking import hide_passwords
+from sluice_base.text import USE_CLUSTER, Text
 from sluice_components.register.repair import advise_repair
 from sluice_components.registry import (
     TRACKING_URI,
@@ -54,9 +55,9 @@ class Registry:
     def format_advice(self) -> str:
         """Return the next step after a model was not found."""
         if self.workspace:
-            return "run `sluice train`, check --workspace, or add -n NAMESPACE for a cluster"
+            return Text("run {sluice train}, check {--workspace}, or {} for a cluster", USE_CLUSTER)
         train, runs = (format_hint(self.target, word) for word in ("train", "runs"))
-        return f"run {train}, or list the versions with {runs}"
+        return Text("run {}, or list the versions with {}", train, runs)
 
     def check_source(self, uri: str) -> None:
         """Refuse a location that the author of a spec chose, if the credentials are a server's.
@@ -89,7 +90,8 @@ class Registry:
         if found := find(self._open_client(), named["name"], named["alias"] or named["number"]):
             return found
         raise ModelNotFoundError(
-            f"{self.place}: {uri} is not registered there; {self.format_advice()}",
+            f"{self.place}: {uri} is not registered there",
+            hint=self.format_advice(),
             code="ModelVersionNotFound",
         )
 

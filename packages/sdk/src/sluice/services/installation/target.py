@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sluice_base.text import Command, Text
+from sluice_base.text import Command, Phrase, Text
 
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
@@ -91,3 +91,8 @@ class Target:
 def format_hint(target: Target, *words: str) -> str:
     """Return a command in backticks for a message. If the target is a cluster, it selects it."""
     return (target if target.is_cluster else Target()).name_command(*words)
+
+
+def name_namespace(name: str) -> Phrase:
+    """Return how to select a namespace, as part of a message."""
+    return Phrase(cli=f"`-n {name}`", python=f"`namespace={name!r}`")

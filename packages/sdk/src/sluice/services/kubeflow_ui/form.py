@@ -8,6 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 from urllib.parse import urlsplit
 
+from sluice_base.text import Option, Text, format_part
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ProjectError, TargetError
 from sluice_components.ingest.open_source import open_files
@@ -87,7 +88,7 @@ def _infer(form: TrainingForm) -> FormProject:
     try:
         draft = infer_project(name, source, base, target)
     except TargetError as error:
-        raise TargetError(_name_field(f"target: {error}"), code=error.code) from error
+        raise TargetError(_name_field(Text("target: {}", error)), code=error.code) from error
     text = draft.text
     project = _load(text)
     chosen = choose_estimator(project, estimator, settings)
@@ -114,7 +115,10 @@ def _choose_name(given: str, source: Source) -> str:
 
 
 def _name_field(message: str) -> str:
-    return message.replace("with --target", "in the field `target`")
+    parts = Text("{}", message).parts
+    return "".join(
+        "the field `target`" if one == Option("--target") else format_part(one) for one in parts
+    )
 
 
 def _format_estimator(estimator: Estimator) -> str:

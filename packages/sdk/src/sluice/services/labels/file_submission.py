@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
+from sluice_base.text import Text, join_texts
 from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.records import KpiEvent, Label
@@ -102,9 +103,12 @@ def submit_records(
     if unpredicted:
         shown = ", ".join(map(repr, list(unpredicted)[:_MAX_SHOWN]))
         warn(
-            f"no model has predicted {shown} recently, so these labels count as errors; if they are"
-            " other names for the model's classes, use the model's names and submit them with"
-            " --correct"
+            Text(
+                "no model has predicted {} recently, so these labels count as errors; if they are"
+                " other names for the model's classes, use the model's names and submit them with"
+                " {--correct}",
+                shown,
+            )
         )
     ids = [one.record.request_id for records, _ in parts for one in records]
     if ids and counts["unanswered"] == len(ids):
@@ -150,7 +154,7 @@ def _format_summary(
         parts.append(
             f"{counts['corrected']} corrected (Paired gates count the correction, but Harm is"
             " final; the monitor and other gates that already counted the earlier label keep using"
-            f" it; to judge a rollout again, run {abort} and {retry})"
+            + Text(" it; to judge a rollout again, run {} and {})", abort, retry)
         )
     if counts["erased"]:
         parts.append(f"{counts['erased']} ignored for erased requests")
@@ -165,8 +169,8 @@ def _format_summary(
         more = f"; and {count - len(shown)} more" if count > len(shown) else ""
         parts.append(f"{count} {verb} rejected: {'; '.join(shown)}{more}")
         if what == "labels":
-            parts.append("to replace earlier labels, add --correct")
-    return "; ".join(parts)
+            parts.append(Text("to replace earlier labels, add {--correct}"))
+    return join_texts("; ", parts)
 
 
 def _format_contradictions(

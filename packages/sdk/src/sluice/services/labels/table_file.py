@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import pyarrow as pa
+from sluice_base.text import Phrase, Text
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -127,7 +128,7 @@ def _check_encoding(encoding: str | None) -> None:
         "".encode(encoding or "utf-8")
     except LookupError:
         raise LedgerError(
-            f"--encoding {encoding}: unknown encoding",
+            Text("{--encoding} {}: unknown encoding", encoding),
             hint="use a name such as cp1252",
             code="UnknownEncoding",
         ) from None
@@ -330,8 +331,10 @@ class _RowParser:
         if self._is_damaged and "\N{REPLACEMENT CHARACTER}" in text:
             raise LedgerError(
                 f"{location}: {name} cannot be read as UTF-8",
-                hint="save the file as UTF-8, or specify its encoding, for example --encoding"
-                " cp1252",
+                hint=Text(
+                    "save the file as UTF-8, or specify its encoding, for example {}",
+                    Phrase(cli="--encoding cp1252", python='`encoding="cp1252"`'),
+                ),
                 code="InvalidEncoding",
             )
         return text

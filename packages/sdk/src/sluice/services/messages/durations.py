@@ -4,6 +4,7 @@ from datetime import timedelta
 from typing import Final
 
 from sluice_base.durations import parse_duration
+from sluice_base.text import Text
 from sluice_core.api.scalars import LONGEST
 from sluice_core.errors import SpecError
 
@@ -29,12 +30,14 @@ def parse_label_delay(delay: str | timedelta) -> timedelta:
     """
     if isinstance(delay, timedelta):
         if delay < timedelta(0):
-            raise SpecError("--label-delay must not be negative", code="InvalidDuration")
+            raise SpecError(Text("{--label-delay} must not be negative"), code="InvalidDuration")
         return delay
     try:
         return parse_option(delay)
     except ValueError as error:
-        raise SpecError(f"--label-delay {delay}: {error}", code="InvalidDuration") from error
+        raise SpecError(
+            Text("{--label-delay} {}: {}", delay, error), code="InvalidDuration"
+        ) from error
 
 
 def format_seconds(seconds: float | None) -> str:

@@ -39,40 +39,40 @@ _CLASSES: Final[dict[type[errors.SluiceError], tuple[type[Exception], ...]]] = {
     ),
 }
 """The internal errors that each public exception stands for. The first match decides."""
-_CODES: Final[dict[str, type[errors.SluiceError]]] = {
-    "NotFound": errors.NotFoundError,
-    "NotInstalled": errors.NotFoundError,
-    "EmptyWorkspace": errors.NotFoundError,
-    "NoStableRevision": errors.NotFoundError,
-    "NotRunning": errors.UnavailableError,
-    "BatchNotRecorded": errors.UnavailableError,
-    "AllRowsRejected": errors.InvalidInputError,
-    "InvalidModelUri": errors.InvalidInputError,
-    "InvalidAuditQuery": errors.InvalidInputError,
-    **dict.fromkeys(
-        ("InvalidCheckpoint", "InvalidAuditKey", "InvalidAuditLogFile", "InvalidRedaction"),
-        errors.InvalidInputError,
+_CODES: Final[dict[type[errors.SluiceError], tuple[str, ...]]] = {
+    errors.InvalidInputError: (
+        "AllPartsSkipped", "AllRowsRejected", "FillTimeInFuture", "InvalidAuditKey",
+        "InvalidAuditLogFile", "InvalidAuditQuery", "InvalidBackupLocation", "InvalidCheckpoint",
+        "InvalidDatabaseUrl", "InvalidModelUri", "InvalidRedaction", "InvalidStoreUrl",
+        "MissingOption", "NewerCopyExists", "PartNotInBackup", "SharedDatabase",
+        "ViewSourceChanged",
     ),
-    **dict.fromkeys(("SparkUnavailable", "NoSparkWorkers"), errors.UnavailableError),
-    "SparkAccessDenied": errors.AccessError,
-    "StoreUnavailable": errors.UnavailableError,
-    "StoreAccessDenied": errors.AccessError,
-    "ViewNotFilled": errors.NotFoundError,
-    **dict.fromkeys(
-        ("InvalidStoreUrl", "ViewSourceChanged", "FillTimeInFuture", "NewerCopyExists"),
-        errors.InvalidInputError,
+    errors.NotFoundError: (
+        "AttemptNotFound", "BackupNotFound", "BucketNotFound", "ComponentNotInstalled",
+        "CronJobNotFound", "DecisionNotFound", "DeploymentNotFound", "DestinationNotFound",
+        "EmptyWorkspace", "ErasureListNotFound", "ErasureNotFound", "EstimatorNotFound",
+        "FileNotFound", "IncidentNotFound", "KeyNotFound", "KindNotInstalled", "KubeflowNotFound",
+        "LedgerNotFound", "LedgerTokenNotFound", "ModelNotFound", "ModelSourceNotFound",
+        "ModelVersionNotFound", "NamespaceNotFound", "NoStableRevision", "NotFound", "NotInstalled",
+        "ObjectNotFound", "PageNotFound", "ProgramNotFound", "ProjectFileNotFound",
+        "RegistryNotFound", "RequestNotFound", "ReviewRowNotFound", "RolloutRunNotFound",
+        "RunNotFound", "ServerProgramsNotFound", "ServiceAccountNotFound", "ServiceNotFound",
+        "ServicePortNotFound", "ServingRuntimeNotInstalled", "StatementNotFound", "TableNotFound",
+        "TokenNotFound", "ViewKeyNotFound", "ViewNotFilled", "ViewNotFound",
     ),
-    **dict.fromkeys(
-        ("MissingOption", "AllPartsSkipped", "PartNotInBackup", "SharedDatabase"),
-        errors.InvalidInputError,
+    errors.UnavailableError: (
+        "BatchNotRecorded", "NoSparkWorkers", "NotRunning", "ObjectStoreUnavailable",
+        "SparkUnavailable", "StoreUnavailable",
     ),
-    **dict.fromkeys(("InvalidBackupLocation", "InvalidDatabaseUrl"), errors.InvalidInputError),
-}
-"""Endings of error codes that are more specific than the class of the error."""
+    errors.AccessError: (
+        "SparkAccessDenied", "StoreAccessDenied",
+    ),
+}  # fmt: skip
+"""The error codes that are more specific than the class of the error."""
 
 
 def choose_error_class(error: BaseException, code: str) -> type[errors.SluiceError]:
     """Return the public exception for an internal error with a code."""
-    by_code = (chosen for ending, chosen in _CODES.items() if code.endswith(ending))
+    by_code = (chosen for chosen, codes in _CODES.items() if code in codes)
     by_class = (chosen for chosen, causes in _CLASSES.items() if isinstance(error, causes))
     return next(by_code, None) or next(by_class, errors.SluiceError)

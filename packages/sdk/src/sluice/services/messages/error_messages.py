@@ -6,6 +6,7 @@ import shutil
 
 from sluice_base.errors import CodedError
 from sluice_base.masking import hide_passwords
+from sluice_base.text import TRY_AGAIN, Text, get_text
 
 from sluice import errors
 
@@ -21,15 +22,20 @@ def format_error(failure: BaseException) -> str:
 
 def format_message(failure: BaseException) -> str:
     """Return the message, without the passwords of URLs."""
+    return hide_passwords(str(build_text(failure)))
+
+
+def build_text(failure: BaseException) -> str:
+    """Return the message with its parts, for a front end to render and mask."""
     if isinstance(failure, shutil.Error):
         failure = _find_first_cause(failure)
-    message = str(failure)
+    message = get_text(failure)
     if isinstance(failure, OSError) and failure.filename and failure.strerror:
         message = f"{failure.filename}: {failure.strerror}"
     if isinstance(failure, OSError) and failure.errno in {errno.ENOSPC, errno.EDQUOT}:
         message = message.removeprefix(f"[Errno {failure.errno}] ")
-        message += "; free some space (`df -h` shows which disk is full) and run the command again"
-    return hide_passwords(message)
+        message += Text("; free some space (`df -h` shows which disk is full) and {}", TRY_AGAIN)
+    return message
 
 
 def _find_first_cause(failure: shutil.Error) -> OSError:

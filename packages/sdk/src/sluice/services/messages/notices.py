@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import TYPE_CHECKING
 
-from sluice.services.messages.python_wording import reword
+from sluice.services.messages.python_wording import render
 
 if TYPE_CHECKING:
     from sluice_pipelines.progress import OnProgress
@@ -28,7 +28,7 @@ def _issue_warning(text: str) -> None:
         frame = frame.f_back
     # Without a registry, Python also shows a repeated warning, which concerns other rows.
     place = frame.f_code.co_filename, frame.f_lineno, frame.f_globals.get("__name__", "")
-    warnings.warn_explicit(reword(text), SluiceWarning, *place)
+    warnings.warn_explicit(render(text), SluiceWarning, *place)
 
 
 def _is_internal(frame: FrameType) -> bool:

@@ -1,35 +1,22 @@
-"""Rewrites the commands and flags in a message as the calls and arguments of the Python API.
+"""Shows the commands and options of a `Text` as the calls and arguments of the Python API."""
 
-The services, the controller and the monitor word their advice for the command line.
-"""
-
-import re
-import shlex
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
+
+from sluice_base.text import Command, Option, Part, Phrase, Text, format_part
+
+from sluice.services.messages.stored_text import parse_stored
 
 _ARGUMENTS: Final = {
     **{f"--{name}": name for name in ("workspace", "home", "namespace", "context", "kubeconfig")},
     **{f"--{name}": name for name in ("by", "encoding", "folder", "target")},
+    "-n": "namespace",
     "--correct": "correct=True",
     "--metrics-port": "metrics_port",
     "--token-file": "token",
     "--user": "user_column",
 }
 """The flags that have the same Python argument in every method."""
-_PHRASES: Final = {
-    "add -n NAMESPACE": "use `Client(namespace=...)`",
-    "check -n and": "check `namespace` and",
-    "with -n NAMESPACE": "with `Client(namespace=...)`",
-    "with -n,": "with `namespace`,",
-    "--encoding cp1252": '`encoding="cp1252"`',
-    "`promote --full`": "`promote(full=True)`",
-    "rule in the project file": "rule in `config` or the project file",
-    "run the command again": "try again",
-    # the Python API has no arguments for these
-    ", or specify a remote router with --url": "",
-    ", or a remote ledger with --ledger": "",
-}
 _CALLS: Final = {
     **{name: f"client.{name}()" for name in ("up", "down", "train", "runs", "doctor")},
     **{
@@ -78,44 +65,37 @@ _GROUPS: Final = frozenset(
 )
 _CLIENT_FLAGS: Final = frozenset(("-n", "-w", "--home", "--context", "--kubeconfig"))
 """The flags whose values the caller has already given to the client."""
-_ADVICE: Final = re.compile(
-    r"(?P<verb>\b[Rr]un:? )?`sluice (?P<command>[^`]*)`"
-    r"|`-n (?P<namespace>[\w-]+)`"
-    r"|\bkubectl [^`;\n]*"
-    r"|(?<![\w'/-])(?P<flag>--[a-z]+(-[a-z]+)*)(?![\w'=])"
-    r"( (?P<pair>'[^']+=[^']*'(\"'\"('[^']*')?)*|\w+=('[^']*'|[^\s;,)]+)|(NAME|COLUMN)\b))?"
-)
-"""Matches a command, or a flag with an optional `KEY=VALUE`. A kubectl command stays as it is."""
 
 
-def reword(text: str, arguments: Mapping[str, str] | None = None) -> str:
+def render(text: str, arguments: Mapping[str, str] | None = None) -> str:
     """Return a message for a Python caller. A command without a Python equivalent is kept.
 
     Args:
-        text: The message, which may already have been reworded.
+        text: The message. A plain string is returned as it is.
         arguments: The Python argument for each flag that is specific to the called method.
     """
     names = {**_ARGUMENTS, **(arguments or {})}
-
-    def replace(found: re.Match[str]) -> str:
-        if found["command"] and (call := _to_call(found["command"])):
-            verb = found["verb"] or ""
-            return f"{verb.replace('run', 'call').replace('Run', 'Call')}`{call}`"
-        if found["namespace"]:
-            return f"`namespace={found['namespace']!r}`"
-        name = names.get(found["flag"])
-        return _to_argument(name, found["pair"]) if name else found[0]
-
-    for phrase, wording in _PHRASES.items():
-        text = text.replace(phrase, wording)
-    return _ADVICE.sub(replace, text)
+    return "".join(_render_part(part, names) for part in Text("{}", text).parts)
 
 
-def _to_call(command: str) -> str | None:
-    try:
-        words = iter(shlex.split(command))
-    except ValueError:
-        return None
+def render_stored(text: str, arguments: Mapping[str, str] | None = None) -> str:
+    """Like `render`, for a text that may come from a status or from the report of a step."""
+    return render(parse_stored(text), arguments)
+
+
+def _render_part(part: Part, names: Mapping[str, str]) -> str:
+    match part:
+        case Command(words) if call := _to_call(iter(words)):
+            return f"`{call}`"
+        case Option(flag, value) if flag in names:
+            return f"`{_to_argument(names[flag], value)}`"
+        case Phrase():
+            return part.python
+        case _:
+            return format_part(part)
+
+
+def _to_call(words: Iterator[str]) -> str | None:
     key, values = [next(words, "")], []
     if key[0] in _GROUPS:
         key.append(next(words, ""))
@@ -130,11 +110,8 @@ def _to_call(command: str) -> str | None:
     return call and call.format(", ".join(values) or "name")
 
 
-def _to_argument(name: str, pair: str | None) -> str:
-    if pair in {None, "NAME", "COLUMN"}:
-        return f"`{name}`"
-    try:
-        key, _, value = "".join(shlex.split(str(pair))).partition("=")
-    except ValueError:
-        return f"`{name}` {pair}"
-    return f"`{name}={{{key!r}: {value!r}}}`"
+def _to_argument(name: str, value: str) -> str:
+    key, is_pair, item = value.partition("=")
+    if is_pair:
+        return f"{name}={{{key!r}: {item!r}}}"
+    return f"{name}={value!r}" if value and not value.isupper() else name

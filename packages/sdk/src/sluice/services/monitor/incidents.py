@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_base.text import Text
 from sluice_core.api.incident import (
     MAX_ACTIONS,
     MAX_REASON,
@@ -58,7 +59,7 @@ LIST_INCIDENTS = Right(verb="list", kind=INCIDENT, role="sluice-viewer")
 UPDATE_INCIDENTS = Right(verb="update", kind=INCIDENT, role="sluice-releaser")
 ATTEMPTS = 10
 """The number of write attempts, because the monitor and other users update the same object."""
-_DOWN = "Sluice is not running, so incidents are not opened or updated; run `sluice up`"
+_DOWN = Text("Sluice is not running, so incidents are not opened or updated; run {sluice up}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,7 +184,7 @@ def record_action(
     action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
     incident = append_action(place, name, action, seen)
     if is_down(target):
-        warn("Sluice is not running; the action takes effect after `sluice up`")
+        warn(Text("Sluice is not running; the action takes effect after {sluice up}"))
     return incident
 
 
@@ -268,8 +269,11 @@ def _check_action(incident: Incident, verb: IncidentVerb) -> None:
     is_closed = _is_ending(incident)
     if is_closed and verb is not IncidentVerb.NOTE:
         raise SpecError(
-            f"{name}: the incident is already closed; you can still add a note with `sluice"
-            " incidents note`",
+            Text(
+                "{}: the incident is already closed; you can still add a note with"
+                " {sluice incidents note}",
+                name,
+            ),
             code="IncidentClosed",
         )
     if len(actions) >= MAX_ACTIONS:

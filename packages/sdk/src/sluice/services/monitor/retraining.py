@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pydantic import ValidationError
+from sluice_base.text import Text
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
@@ -140,8 +141,13 @@ def read_runs(target: Target, name: str) -> list[Run]:
 def warn_if_stalled(target: Target, runs: Iterable[Run]) -> None:
     """Warn if a run is unfinished while Sluice is not running."""
     if any(run.settled_at is None for run in runs) and is_down(target):
-        up = target.format_command("up")
-        warn(f"Sluice is not running, so training runs make no progress; run `{up}` to update them")
+        up = target.name_command("up")
+        warn(
+            Text(
+                "Sluice is not running, so training runs make no progress; run {} to update them",
+                up,
+            )
+        )
 
 
 def read_run(target: Target, run: Run) -> Run:
@@ -183,10 +189,10 @@ def follow_run(target: Target, run: Run, seconds: float) -> Iterator[Run]:
 def explain_stop(target: Target, run: Run) -> str:
     """Explain why `follow_run` ended before the run did."""
     if is_down(target):
-        up = target.format_command("up")
-        return f"Sluice is not running; the training run continues after `{up}`"
-    command = target.format_command("retrain", run.spec.deployment, "--list")
-    return f"stopped waiting, but the training run continues; check its status with `{command}`"
+        up = target.name_command("up")
+        return "Sluice is not running; the training run continues after " + up
+    command = target.name_command("retrain", run.spec.deployment, "--list")
+    return "stopped waiting, but the training run continues; check its status with " + command
 
 
 def format_cause(run: Run) -> str:

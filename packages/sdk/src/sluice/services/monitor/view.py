@@ -115,6 +115,7 @@ def _read_view(target: Target, place: Rollouts, name: str, now: datetime) -> Mon
         raise SpecError(
             f"{name}: no such deployment in {place.place}; {suggest_names(name, place.names())}",
             code="DeploymentNotFound",
+            params={"deployment": name},
         )
     monitor = place.cluster.get(MODEL_MONITOR, place.namespace, name)
     return _build_view(target, name, deployment, monitor, now)

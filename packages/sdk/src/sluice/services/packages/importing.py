@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 from sluice_base.environment import STORE_LOCK
+from sluice_base.text import USE_CLUSTER, Option, Text
 from sluice_components.errors import ComponentError, ModelServerError
 from sluice_components.evaluation_report import Comparison, format_value
 from sluice_components.imported.champion import compare_on_sample, list_warnings, skip_comparison
@@ -43,7 +44,7 @@ from sluice.services.policy.deployment_file import advise_on_file
 from sluice.services.project import parse_source, require_name
 from sluice.services.training.objective import parse_objective
 
-NAMED_TWICE = "name each column only once in --fill and --keep-missing"
+NAMED_TWICE = Text("name each column only once in {--fill} and {--keep-missing}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,19 +81,20 @@ class ImportSettings:
         }
         check_usage(
             {
-                f"{option} contains a duplicate or empty name": "" in names
+                Text("{} contains a duplicate or empty name", Option(option)): "" in names
                 or len(set(names)) < len(names)
                 for option, names in lists.items()
             }
         )
         check_usage(
             {
-                "use either --classes or --regression, not both": self.classes and self.regression,
-                "--classes requires at least two names": len(self.classes) == 1,
+                Text("use either {--classes} or {--regression}, not both"): self.classes
+                and self.regression,
+                Text("{--classes} requires at least two names"): len(self.classes) == 1,
                 NAMED_TWICE: self.fills.keys() & set(self.keep_missing),
-                "--alias and --register-in require --register NAME": not self.name
+                Text("{--alias} and {--register-in} require {--register NAME}"): not self.name
                 and (self.register_in or self.alias != Registration().alias),
-                "a cluster requires --register NAME, or a model in its registry": (
+                Text("a cluster requires {--register NAME}, or a model in its registry"): (
                     self.place.is_cluster
                     and not (self.name or self.model.startswith(("models:", "runs:")))
                 ),
@@ -104,7 +106,7 @@ class ImportSettings:
             Registration(alias=self.alias)
         except ValidationError as error:
             cause = error.errors()[0]["msg"].removeprefix("Value error, ")
-            raise UsageError(f"--alias: {cause}", code="InvalidOptions") from None
+            raise UsageError(Text("{--alias}: {}", cause), code="InvalidOptions") from None
 
     def build_request(self, registry: str) -> ImportRequest:
         """Return the import request for these settings."""
@@ -215,13 +217,13 @@ def _prepare_folder(options: ImportSettings) -> Path:
     if parent.resolve().is_relative_to(Path(options.model).resolve()):
         raise ModelImportError(
             f"{parent}: the output folder is inside the model",
-            hint="choose another one with --to",
+            hint=Text("choose another one with {--to}"),
             code="OutputInsideModel",
         )
     if to and to.exists() and any(to.iterdir()) and not (to / MANIFEST).exists():
         raise ModelImportError(
             f"{to}: the folder is not empty",
-            hint="choose a new one with --to",
+            hint=Text("choose a new one with {--to}"),
             code="FolderNotEmpty",
         )
     if to is None:
@@ -240,7 +242,7 @@ def _keep(package: ModelPackage, options: ImportSettings) -> ModelPackage:
     if kept.digest != package.digest:
         raise ModelImportError(
             f"{to}: the folder contains a different package",
-            hint="remove it, or choose another folder with --to",
+            hint=Text("remove it, or choose another folder with {--to}"),
             code="FolderNotEmpty",
         )
     return kept
@@ -300,8 +302,11 @@ def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
             and not (DEFAULT_WORKSPACE / "mlflow.db").exists()
         ):
             warn(
-                f"creating a local model registry in {options.workspace}; to register in a cluster"
-                " instead, add -n NAMESPACE"
+                Text(
+                    "creating a local model registry in {}; to register in a cluster instead, {}",
+                    options.workspace,
+                    USE_CLUSTER,
+                )
             )
         artifacts = choose_installation(options.place).prepare_registry(options.workspace)
         yield tracking_uri(options.workspace), artifacts
@@ -343,7 +348,9 @@ def _describe(made: Imported, package: ModelPackage) -> Iterator[str]:
         yield f"on the sample: {figures}"
         yield "monitoring expects this quality, so the sample must not contain training rows"
     else:
-        yield "quality: unknown; pass --target COLUMN so that monitoring can detect a decline"
+        yield Text(
+            "quality: unknown; pass {--target COLUMN} so that monitoring can detect a decline"
+        )
     yield made.compilation.describe()
 
 
@@ -352,11 +359,15 @@ def _format_next_step(
 ) -> str:
     if version is None:
         predict = shlex.join(["sluice", "predict", str(package.folder), "TABLE", "-o", "out.csv"])
-        return f"to serve it, run this again with `--register NAME`; to try it, run `{predict}`"
+        return Text(
+            "to serve it, run this again with `--register NAME`; to try it, run `{}`", predict
+        )
     name, file = version.name, Path(f"{version.name}.yaml")
     is_usual = options.workspace == DEFAULT_WORKSPACE or options.place.is_cluster
     where = [] if is_usual else ["-w", str(options.workspace)]
-    advice = f"to serve it, run {format_hint(options.place, 'rollout', 'init', name, *where)}"
+    advice: str = Text(
+        "to serve it, run {}", format_hint(options.place, "rollout", "init", name, *where)
+    )
     if options.register_in:
         advice = (
             "to serve it, specify it in a ModelDeployment in the cluster that uses this registry"
@@ -365,4 +376,4 @@ def _format_next_step(
         advice = advise_on_file(
             file, name, version.version, options.alias, version.digest, target=options.place
         )
-    return f"registered as models:/{name}/{version.version}; {advice}"
+    return Text("registered as models:/{}/{}; {}", name, version.version, advice)

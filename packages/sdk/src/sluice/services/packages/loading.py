@@ -8,6 +8,7 @@ from pathlib import Path
 import pandas as pd
 import pyarrow as pa
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Part, Text, join_texts
 from sluice_components.errors import DataError
 from sluice_components.personal import find_personal
 from sluice_components.predict.answers import BatchModel
@@ -47,7 +48,7 @@ def open_package(settings: ModelSettings) -> Iterator[tuple[str, ModelPackage]]:
         if error.code != "DeploymentNotFound":
             raise
         advice = f"for a registered model, pass models:/{settings.model}/NUMBER"
-        raise SpecError(f"{error} ({advice})", code=error.code) from None
+        raise SpecError(Text("{} ({})", error, advice), code=error.code) from None
     with ExitStack() as downloads:
         with open_locations(settings, _build_job(choice, Path())) as locations:
             found, package = downloads.enter_context(open_model(choice, locations.tracking_uri))
@@ -93,8 +94,8 @@ class LoadedModel:
                 table, warnings = self._predict_file(file)
             except DataError as error:
                 is_personal = find_personal([*self._training.columns, *self._model.columns])
-                text = error.without_data if is_personal else str(error)
-                text = text.replace(str(file), "`table`").replace(f", {_POSITION}", "")
+                text = Text("{}", error.without_data if is_personal else error)
+                text = join_texts("", (_hide_file(part, file) for part in text.parts))
                 raise type(error)(text, code=error.code) from None
         unwanted = [
             name
@@ -134,3 +135,10 @@ def drop_reasons(result: pd.DataFrame) -> pd.DataFrame:
             code="InvalidRows",
         )
     return result.drop(columns=REASON)
+
+
+def _hide_file(part: Part, file: Path) -> Part:
+    """Refer to the caller's table instead of its temporary copy."""
+    if not isinstance(part, str):
+        return part
+    return part.replace(str(file), "`table`").replace(f", {_POSITION}", "")

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from sluice_base.text import Text
 from sluice_components.register.signatures import (
     SIGNING_KEY,
     find_signing_key,
@@ -40,7 +41,7 @@ def sign_model(
     model: str, registry: Registry, key: Path | None = None, signature: Path | None = None
 ) -> PackageSignature:
     """Verify a package and sign it, or store a signature that another tool has made."""
-    check_usage({"use either --key or --signature, not both": key and signature})
+    check_usage({Text("use either {--key} or {--signature}, not both"): key and signature})
     signer = _read_text(signature) if signature else _choose_key(key)
     with open_stored(model, registry) as stored:
         text = signer if isinstance(signer, str) else sign_package(stored.package, signer)
@@ -70,7 +71,7 @@ def _choose_key(file: Path | None) -> PrivateKey:
         return key
     raise SigningError(
         "no signing key is configured",
-        hint=f"specify --key, or set {SIGNING_KEY}. `sluice key create` creates a key",
+        hint=Text("specify {--key}, or set {}. `sluice key create` creates a key", SIGNING_KEY),
         code="MissingSigningKey",
     )
 

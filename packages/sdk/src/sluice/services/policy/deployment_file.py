@@ -5,6 +5,7 @@ import textwrap
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.text import Text, join_texts
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import parse_value
 from sluice_components.registry import newest_version
@@ -124,14 +125,14 @@ def write_deployment(
         if model and model.uri.startswith(f"models:/{name}@"):
             advice = f"it follows {model.uri}, so apply it"
         raise ProjectError(
-            f"{file} already exists; {advice}, or choose another file with --file",
+            Text("{} already exists; {}, or choose another file with {--file}", file, advice),
             code="FileExists",
         ) from None
     report_draft(target, str(file), gate, labels)
     steps: list[tuple[str, ...]] = [] if target.is_cluster else [("up",)]
     steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
-    return f"created {file}; run {', then '.join(hints)}"
+    return f"created {file}; run " + join_texts(", then ", hints)
 
 
 def report_draft(target: Target, subject: str, gate: QualityGate, labels: Labels | None) -> None:
@@ -202,7 +203,8 @@ def _find_newest(registry: Registry, name: str) -> str:
     if version := newest_version(registry.connect(), name):
         return f"models:/{name}/{version.version}"
     raise ModelNotFoundError(
-        f"{registry.place}: model {name} is not registered there; {registry.format_advice()}",
+        f"{registry.place}: model {name} is not registered there",
+        hint=registry.format_advice(),
         code="ModelNotRegistered",
     )
 

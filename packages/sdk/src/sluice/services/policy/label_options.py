@@ -4,6 +4,7 @@ import math
 from contextlib import suppress
 from datetime import timedelta
 
+from sluice_base.text import Text
 from sluice_core.api.gate import Labels
 from sluice_core.api.scalars import LONGEST
 from sluice_core.errors import SpecError
@@ -29,13 +30,15 @@ def parse_label_options(maturity: object, default: object, *, has_labels: bool) 
         return None
     if not has_labels:
         raise SpecError(
-            "a policy without labels does not use --label-maturity or --label-default",
+            Text("a policy without labels does not use {--label-maturity} or {--label-default}"),
             hint="omit them",
             code="ConflictingArguments",
         )
     if maturity is None:
         raise SpecError(
-            "--label-default requires --label-maturity, the time within which labels arrive",
+            Text(
+                "{--label-default} requires {--label-maturity}, the time within which labels arrive"
+            ),
             hint="add a value such as 60d",
             code="MissingArgument",
         )
@@ -49,7 +52,7 @@ def _parse_maturity(given: object) -> timedelta:
         if timedelta(seconds=1) <= maturity <= LONGEST:
             return maturity
     raise SpecError(
-        f"--label-maturity must be a duration from 1s to 365d, not {given!r}",
+        Text("{--label-maturity} must be a duration from 1s to 365d, not {!r}", given),
         hint="use a value such as 12h or 60d",
         code="InvalidDuration",
     )
@@ -70,7 +73,7 @@ def resolve_default(labels: Labels | None, package: ModelPackage) -> Labels | No
         if _is_same_label(name, labels.default):
             return labels.model_copy(update={"default": name})
     raise SpecError(
-        f"--label-default is {labels.default!r}, which the model cannot predict",
+        Text("{--label-default} is {!r}, which the model cannot predict", labels.default),
         hint=f"use {' or '.join(map(repr, classes)) or 'a number'}",
         code="InvalidDefaultLabel",
     )
@@ -101,8 +104,12 @@ def warn_about_retention(target: Target, labels: Labels | None) -> None:
     days = compute_needed_days(labels.maturity)
     remedy = choose_installation(target).format_retention_change(days)
     warn(
-        f"the ledger deletes predictions after {format_count(kept.days, 'day')}, before their"
-        f" labels are mature, so the quality gate cannot reach a verdict; run {remedy}"
+        Text(
+            "the ledger deletes predictions after {}, before their labels are mature, so the"
+            " quality gate cannot reach a verdict; run {}",
+            format_count(kept.days, "day"),
+            remedy,
+        )
     )
 
 

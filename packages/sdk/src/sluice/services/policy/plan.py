@@ -6,6 +6,7 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from sluice_base.text import Text
 from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.load import Documents, load_documents
@@ -83,7 +84,7 @@ def build_plans(
     if not found.deployments:
         raise SpecError(
             f"{source}: the file has no ModelDeployment to plan",
-            hint=f"add one, or apply its templates with {format_hint(target, 'apply')}",
+            hint=Text("add one, or apply its templates with {}", format_hint(target, "apply")),
             code="MissingDeployment",
         )
     warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
@@ -167,8 +168,10 @@ def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> 
             f" If labels arrive in time, {' or '.join(guardrails)} rolls back a model that is"
             " proven worse."
         )
-    advice = f"{format_hint(target, 'rollout', 'init')} writes a policy that waits for a verdict."
-    return {"required": False, "message": f"{message} {advice}"}
+    advice = Text(
+        "{} writes a policy that waits for a verdict.", format_hint(target, "rollout", "init")
+    )
+    return {"required": False, "message": Text("{} {}", message, advice)}
 
 
 def _list_steps(spec: Spec) -> Iterator[Plan]:

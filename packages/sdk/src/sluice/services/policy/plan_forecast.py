@@ -6,6 +6,7 @@ from datetime import timedelta
 from math import ceil, inf
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_core.api.v1alpha1 import AnalysisStep, Gate, Metric, Spec
 from sluice_core.errors import SpecError
 from sluice_operator.judge.pairs.table import GROUP_SPAN
@@ -44,12 +45,18 @@ class LabelTraffic:
     def __post_init__(self) -> None:
         if self.rate is not None and not _MIN_RATE <= self.rate < inf:
             raise SpecError(
-                f"--rate {self.rate:g}: must be a finite number of at least {_MIN_RATE:f}",
+                Text(
+                    "{--rate} {:g}: must be a finite number of at least {:f}", self.rate, _MIN_RATE
+                ),
                 code="OutOfRange",
             )
         if not _MIN_COVERAGE <= self.coverage <= 1:
             raise SpecError(
-                f"--label-coverage {self.coverage:g}: must be between {_MIN_COVERAGE:f} and 1",
+                Text(
+                    "{--label-coverage} {:g}: must be between {:f} and 1",
+                    self.coverage,
+                    _MIN_COVERAGE,
+                ),
                 code="OutOfRange",
             )
 

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from sluice_base.text import Text, get_text
 from sluice_components.predict.errors import UnknownModelError
 from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.model import REGISTRY_PREFIX
@@ -49,7 +50,9 @@ def complete_locations(named: Locations, job: BatchJob, target: Target) -> Itera
         except UnknownModelError as error:
             if not (installation and needs_registry and error.code == "ModelVersionNotFound"):
                 raise
-            hint = f"{format_hint(target, 'runs')} lists the versions in {installation.place}"
+            hint = Text(
+                "{} lists the versions in {}", format_hint(target, "runs"), installation.place
+            )
             raise error.with_hint(hint) from error
 
 
@@ -63,7 +66,9 @@ def _connect_for_registry(target: Target) -> Iterator[ClusterServices]:
             if error.code not in {"NotInstalled", "Forbidden"}:
                 raise
             raise ClusterError(
-                f"{error}", hint="to use another model registry, add --registry", code=error.code
+                get_text(error),
+                hint=Text("to use another model registry, add {--registry}"),
+                code=error.code,
             ) from error
         yield installation
 
@@ -81,7 +86,9 @@ def _open_ledger(installation: ClusterServices) -> str:
     except ClusterError as error:
         if error.code not in _OPTIONAL:
             raise ClusterError(
-                f"{error}", hint="to predict without the ledger, add --no-record", code=error.code
+                get_text(error),
+                hint=Text("to predict without the ledger, add {--no-record}"),
+                code=error.code,
             ) from error
         warn(f"the batch will not be recorded: {error}")
         return ""

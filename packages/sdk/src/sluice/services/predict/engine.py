@@ -4,6 +4,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import format_problems
 from sluice_components.project.parse import parse_sections
@@ -47,7 +48,11 @@ def _parse_engine(values: Any, document: Document | None) -> SparkSettings | Non
         return None
     found = parse_sections({"engine": values})
     if problems := [problem for problem in found.problems if problem.path[:1] == ("engine",)]:
-        option = f"--engine: {problems[0].message}; to predict without Spark, use --engine {LOCAL}"
+        option = Text(
+            "{--engine}: {}; to predict without Spark, use {--engine} {}",
+            problems[0].message,
+            LOCAL,
+        )
         message = format_problems(document, problems) if document else option
         raise ProjectError(message, code=problems[0].code, problems=problems)
     spark: SparkSettings | None = found.sections["engine"].spark

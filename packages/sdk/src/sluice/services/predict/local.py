@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from sluice_base.environment import STORE_LOCK
-from sluice_base.text import Text
+from sluice_base.text import Text, get_text
 from sluice_components.predict.job import LEDGER_URL, BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
@@ -77,8 +77,10 @@ def resolve_model(
         if error.code != "DeploymentNotFound":
             raise
         raise SpecError(
-            f"{error}; for a registered model, use a URI such as models:/{choice.deployment}/1",
+            get_text(error),
+            hint=f"for a registered model, use a URI such as models:/{choice.deployment}/1",
             code="DeploymentNotFound",
+            params={"deployment": choice.deployment},
         ) from None
     if is_batch:
         deployment = require_clearance(settings.place, deployment)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from math import isfinite
 from typing import Any
 
+from sluice_base.text import Text
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 
@@ -55,7 +56,9 @@ def _parse_candidate(name: str, stable: Behaviour) -> SimulatedCandidate:
     except ValueError:
         changes = {}
     if not changes:
-        raise SpecError(f"--candidate {name}: expected one of {_FORMATS}", code="InvalidCandidate")
+        raise SpecError(
+            Text("{--candidate} {}: expected one of {}", name, _FORMATS), code="InvalidCandidate"
+        )
     return SimulatedCandidate(name=name, behaviour=replace(stable, **changes), is_worse=True)
 
 

@@ -2,6 +2,7 @@
 
 import os
 
+from sluice_base.text import Text
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import NO_LABEL
@@ -38,6 +39,6 @@ def measure_in_cluster(
             raise SpecError(
                 f"Prometheus has no requests for {revision or deployment.metadata.name} in"
                 f" {installation.place} in the last day",
-                hint="specify the traffic with --rate",
+                hint=Text("specify the traffic with {--rate}"),
                 code=error.code,
             ) from error

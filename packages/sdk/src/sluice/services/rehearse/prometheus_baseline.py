@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
+from sluice_base.text import Text
 from sluice_core.api.v1alpha1 import BackendType, Comparison, Metric, ModelDeployment
 from sluice_core.errors import SpecError
 from sluice_core.types import Arm, GateQuery
@@ -67,7 +68,7 @@ def measure_baseline(
     where = access.url_without_password
     raise SpecError(
         f"Prometheus at {where} has no requests for {who} in the last day",
-        hint="pass --rate instead of --prometheus",
+        hint=Text("pass {--rate} instead of {--prometheus}"),
         code="NoBaselineTraffic",
     )
 
@@ -148,7 +149,7 @@ def _count_requests(period: _Period, question: GateQuery) -> Arm:
         if window.error or window.candidate is None:
             raise SpecError(
                 f"the Prometheus query failed: {window.error}",
-                hint="pass --rate and --error-rate instead of --prometheus",
+                hint=Text("pass {--rate} and {--error-rate} instead of {--prometheus}"),
                 code="PrometheusQueryFailed",
             )
         total, bad = total + window.candidate.total, bad + window.candidate.bad

@@ -10,6 +10,7 @@ from math import inf
 from pathlib import Path
 from typing import Final
 
+from sluice_base.text import Option, Text
 from sluice_core.api.metric import ERROR_METRICS, Metric
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
@@ -97,19 +98,25 @@ class RehearseOptions:
         shares = {"--error-rate": errors, "--slow-rate": slow, "--accuracy": self.accuracy}
         for option, share in (shares | {"--disagreement": self.disagreement}).items():
             if not 0 <= share <= 1:
-                raise SpecError(f"{option} {share:g}: must be between 0 and 1", code="OutOfRange")
+                raise SpecError(
+                    Text("{} {:g}: must be between 0 and 1", Option(option), share),
+                    code="OutOfRange",
+                )
         if rate > MAX_RATE:
             raise SpecError(
-                f"--rate {rate:g}: must be at most {MAX_RATE:,} requests per second",
+                Text("{--rate} {:g}: must be at most {:,} requests per second", rate, MAX_RATE),
                 code="OutOfRange",
             )
         if not rate > 0:  # also rejects NaN
             raise SpecError(
-                f"--rate {rate:g}: must be more than 0 requests per second", code="OutOfRange"
+                Text("{--rate} {:g}: must be more than 0 requests per second", rate),
+                code="OutOfRange",
             )
         if not 0 < self.mean_error < inf:
             raise SpecError(
-                f"--mean-error {self.mean_error:g}: must be a finite number greater than 0",
+                Text(
+                    "{--mean-error} {:g}: must be a finite number greater than 0", self.mean_error
+                ),
                 code="OutOfRange",
             )
         self._check_classifier()
@@ -135,7 +142,8 @@ class RehearseOptions:
         for option, value, lowest in (*given, ("--auc", self.auc, 0.5)):
             if not lowest < value < 1:
                 raise SpecError(
-                    f"{option} {value:g}: must be above {lowest} and below 1", code="OutOfRange"
+                    Text("{} {:g}: must be above {} and below 1", Option(option), value, lowest),
+                    code="OutOfRange",
                 )
 
     def _measure(self, deployment: ModelDeployment) -> BaselineTraffic | None:

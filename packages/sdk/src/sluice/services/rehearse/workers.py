@@ -17,6 +17,7 @@ from multiprocessing.connection import Connection, Pipe, wait
 from threading import Thread
 from typing import Final, TypeVar
 
+from sluice_base.text import Text
 from sluice_kube.errors import ExternalError
 
 T = TypeVar("T")
@@ -61,7 +62,7 @@ def _report_exit() -> Iterator[None]:
     except (EOFError, ConnectionError) as error:
         raise ExternalError(
             "a worker process ended unexpectedly, possibly because it ran out of memory",
-            hint="try again with a lower --jobs",
+            hint=Text("try again with a lower {--jobs}"),
             code="ProcessExited",
         ) from error
 

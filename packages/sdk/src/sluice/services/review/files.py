@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from sluice_base.text import Text
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_core.text import format_count
 from sluice_ledger.batch import BatchResult
@@ -43,7 +44,8 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
     rows = queue.read(deployment)[: limit or None]
     if not rows:
         raise LedgerError(
-            f"no rows of {deployment} are waiting for a label; {queue.explain_empty()}",
+            f"no rows of {deployment} are waiting for a label",
+            hint=queue.explain_empty(),
             code="EmptyReviewQueue",
         )
     with name_full_disk(file):
@@ -53,8 +55,8 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
         else:
             spreadsheet.write_rows(rows, file)
             step = "fill in the `label` column"
-    then = f"then submit the labels with {format_hint(queue.target, 'review', 'import')}"
-    return f"exported {format_count(len(rows), 'row')} to {file}; {step}, {then}"
+    then = Text("then submit the labels with {}", format_hint(queue.target, "review", "import"))
+    return Text("exported {} to {}; {}, {}", format_count(len(rows), "row"), file, step, then)
 
 
 def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> Path:

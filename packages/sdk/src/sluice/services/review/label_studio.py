@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 from xml.sax.saxutils import quoteattr
 
+from sluice_base.text import Text
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import ReviewRow
 from sluice_ledger.records import canonical_text
@@ -78,8 +79,10 @@ def read_export(file: Path, by: str) -> list[GivenLabel]:
         cause = f"no field {error}" if isinstance(error, KeyError) else error
         raise LedgerError(
             f"{location}: cannot be read ({cause})",
-            hint="label the tasks from `sluice review export` with the generated configuration,"
-            " and export them as JSON or JSON-MIN (nothing was submitted)",
+            hint=Text(
+                "label the tasks from {sluice review export} with the generated configuration, and"
+                " export them as JSON or JSON-MIN (nothing was submitted)"
+            ),
             code="InvalidLabelStudioExport",
         ) from error
     return labels

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from pydantic import TypeAdapter
+from sluice_base.text import Text
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import MAX_BODY_BYTES, ReviewRow
 
@@ -37,7 +38,7 @@ def unpack_row(packed: str, location: str) -> ReviewRow:
         return _ROW.validate_json(content)
     except (ValueError, zlib.error):
         raise LedgerError(
-            f"{location}: {FIELD} was modified after `sluice review export`",
+            Text("{}: {} was modified after {sluice review export}", location, FIELD),
             hint="restore it from the exported file (nothing was submitted)",
             code="InvalidRowReference",
         ) from None

@@ -7,6 +7,7 @@ from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from sluice_base.text import Text
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.reviews.ledger import iterate_reviews
 from sluice_core.errors import SpecError
@@ -54,10 +55,10 @@ class ReviewQueue:
 
     def explain_empty(self) -> str:
         """Explain when the queue has rows."""
-        return (
-            "rows are queued while the ModelDeployment has `monitor: {review: {}}` and receives"
-            " requests, and leave the queue once labelled (see"
-            f" {format_hint(self.target, 'review', 'list', '--labelled')})"
+        return Text(
+            "rows are queued while the ModelDeployment has `monitor: {{review: {{}}}}` and"
+            " receives requests, and leave the queue once labelled (see {})",
+            format_hint(self.target, "review", "list", "--labelled"),
         )
 
     def read(self, deployment: str, *, labelled: bool = False) -> list[ReviewRow]:
@@ -107,7 +108,9 @@ def find_login() -> str:
         return getpass.getuser()
     except (KeyError, OSError):
         raise LedgerError(
-            "this user has no login name", hint="specify the labeller with --by", code="UnknownUser"
+            "this user has no login name",
+            hint=Text("specify the labeller with {--by}"),
+            code="UnknownUser",
         ) from None
 
 

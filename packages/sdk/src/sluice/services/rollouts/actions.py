@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
+from sluice_base.text import Text
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
@@ -20,6 +21,7 @@ from sluice_operator.rollout.status import Status
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.stored_text import PROMOTE_FULLY, parse_stored
 from sluice.services.rollouts.status import open_rollouts
 
 if TYPE_CHECKING:
@@ -37,9 +39,10 @@ _CANDIDATE_VERBS = {
     ActionVerb.SKIP_STEP: "skip",
 }
 """The actions that apply to a rollout in progress, with their commands."""
-_PROMOTE_ADVICE = (
-    ". `promote` only approves a step that is waiting for approval; use `skip` to end any other"
-    " step, or `promote --full` to skip all remaining steps"
+_PROMOTE_ADVICE = Text(
+    ". `promote` only approves a step that is waiting for approval; use `skip` to end any"
+    " other step, or {} to skip all remaining steps",
+    PROMOTE_FULLY,
 )
 
 
@@ -104,7 +107,7 @@ def submit_action(
     if is_answered or choose_installation(target).is_running():
         result = wait_for_result(target, rollouts, name, asked)
     else:
-        why = "Sluice is not running; the action takes effect after `sluice up`"
+        why = Text("Sluice is not running; the action takes effect after {sluice up}")
         result = _build_pending(name, asked, why)
     return result if first is None else replace(result, first_by=asked.by)
 
@@ -120,7 +123,7 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
             return _build_pending(name, asked, why)
         if result.state is ActionState.IGNORED:
             status = _read_status(rollouts, name, asked)
-            why = explain_ignored(target, asked.verb, status, result.message)
+            why = explain_ignored(target, asked.verb, status, parse_stored(result.message))
             return ActionResult(state="ignored", summary="", warning=why)
         if result.state is ActionState.DONE:
             subject = add_model_names(asked.revision, {asked.revision: result.model})
@@ -134,7 +137,7 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
         time.sleep(ANSWER_POLL_SECONDS)
     hint = format_hint(target, "rollout", "get", name)
     return _build_pending(
-        name, asked, f"the controller has not processed the action yet; see {hint}"
+        name, asked, Text("the controller has not processed the action yet; see {}", hint)
     )
 
 
@@ -163,8 +166,13 @@ def reject_repeated_undo(target: Target, status: Status) -> None:
     else:
         return
     raise SpecError(
-        f"{name}: refusing to undo, because {why}. To switch to that model without rollout steps,"
-        f" run `{target.format_command('rollout', 'undo', name, '--force')}`",
+        Text(
+            "{}: refusing to undo, because {}. To switch to that model without rollout steps, run"
+            " {}",
+            name,
+            why,
+            target.name_command("rollout", "undo", name, "--force"),
+        ),
         code="RepeatedUndo",
     )
 
@@ -174,16 +182,16 @@ def format_effect(target: Target, verb: ActionVerb, status: Status) -> str:
     if verb not in {ActionVerb.ABORT, ActionVerb.UNDO} or status.stable is None:
         return ""
     stable = _format_revision(status.stable)
-    watch = f"follow it with {format_hint(target, 'rollout', 'watch', status.deployment)}"
+    watch = Text("follow it with {}", format_hint(target, "rollout", "watch", status.deployment))
     if status.phase is Phase.ROLLING_BACK:
-        return f"traffic is returning to {stable}; {watch}"
+        return Text("traffic is returning to {}; {}", stable, watch)
     if status.going_back and status.candidate is not None:
         restored = _format_revision(status.candidate)
         if status.phase is Phase.PROMOTING:
-            return f"traffic is returning to {restored}; {watch}"
-        return f"{stable} keeps serving until {restored} is ready; {watch}"
+            return Text("traffic is returning to {}; {}", restored, watch)
+        return Text("{} keeps serving until {} is ready; {}", stable, restored, watch)
     if status.on_trial:
-        return f"{stable} is stable, and another rollout has started; {watch}"
+        return Text("{} is stable, and another rollout has started; {}", stable, watch)
     return f"all traffic goes to {stable}"
 
 
@@ -209,7 +217,9 @@ def explain_ignored(target: Target, verb: ActionVerb, status: Status, message: s
         )
         # after a rollback, an undo would remove the model that has just been restored
         is_undoable = status.phase in {Phase.HEALTHY, Phase.BAKING} and status.attempt > 1
-        advice = f". To roll back its promotion, run {format_hint(target, 'rollout', 'undo', name)}"
+        advice = Text(
+            ". To roll back its promotion, run {}", format_hint(target, "rollout", "undo", name)
+        )
         return text + advice if verb is ActionVerb.ABORT and is_undoable else text
     return _explain_other(target, verb, status, message, stable)
 
@@ -222,7 +232,7 @@ def _explain_other(
         if status.going_back:
             return f"an undo of {stable} is already in progress"
         abort = format_hint(target, "rollout", "abort", name)
-        return f"{name} has a rollout in progress; to stop it, run {abort}"
+        return Text("{} has a rollout in progress; to stop it, run {}", name, abort)
     if verb is ActionVerb.UNDO and status.phase in IDLE_PHASES:
         return f"nothing to undo: the history of {name} has no stable model before {stable}"
     if verb is ActionVerb.RETRY and not status.rejected:

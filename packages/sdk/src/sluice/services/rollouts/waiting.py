@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NoReturn
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -17,6 +18,7 @@ from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
+from sluice.services.messages.stored_text import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
@@ -38,7 +40,7 @@ _TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking", "SettlingAfterPre
 """The status codes of waits that end at a known time."""
 _WAITS_FOR_PEOPLE: Final = {
     "WaitingForApproval": "In Python, call `promote()` or `abort()`",
-    "WaitingForClearance": "To see the evidence and how to approve, run {approvals}",
+    "WaitingForClearance": "To see the evidence and how to approve, run {}",
 }
 """Advice by status code."""
 _PAUSES: Final = {
@@ -155,12 +157,12 @@ def wait_for_model(
         if view and _has_arrived(body, view, model, bake=bake):
             inform(f"{name}: {_format_model(model)} serves all requests")
             if overturned := describe_overturned(view):
-                warn(f"{name}: {overturned}")
+                warn(f"{name}: " + parse_stored(overturned))
             return
         state = reporter.report(body, view)
     raise WaitTimeoutError(
         f"{name}: the wait for {_format_model(model)} timed out after {timeout:g} seconds, but the"
-        f" rollout continues. {state}",
+        " rollout continues. " + state,
         code="RolloutTimeout",
     )
 
@@ -269,7 +271,9 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
         return False
     is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
     if is_failed or (view["phase"] == Phase.FAILED and model.matches(status.get("candidate"))):
-        raise RolloutError(f"{name}: {name_models(view, view['message'])}", code="RolloutFailed")
+        raise RolloutError(
+            f"{name}: " + parse_stored(name_models(view, view["message"])), code="RolloutFailed"
+        )
     if _awaits_alias(body, model):
         return False
     is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
@@ -284,7 +288,9 @@ def _check_can_start(view: RolloutView, model: Model | None) -> None:
         if one["reason"] in {"TemplateUnmet", "AliasUnresolved"}:
             raise RolloutError(f"{view['name']}: {one['message']}", code=one["reason"])
     if is_rejected(view) and model is not None and model.uri == view["governance"]["waiting"]:
-        raise RolloutError(f"{view['name']}: {view['message']}", code="ModelRejected")
+        raise RolloutError(
+            f"{view['name']}: " + parse_stored(view["message"]), code="ModelRejected"
+        )
 
 
 def _stable_has_all_traffic(view: RolloutView) -> bool:
@@ -335,14 +341,14 @@ class _Reporter:
             state = f"Pending: {PENDING_MESSAGE}"
         else:
             where = (view["phase"], (view["step"] or {}).get("index"), body["status"].get("code"))
-            state = f"{view['phase']}: {name_models(view, view['message'])}"
+            state = f"{view['phase']}: " + parse_stored(name_models(view, view["message"]))
         if where not in self._first_seen:
-            inform(f"{self._name}: {state}")
+            inform(f"{self._name}: " + state)
         advice, is_stuck = self._find_obstacle(body, view, self._measure_age(where))
-        state += f". {advice}" if advice else ""
+        state += ". " + advice if advice else ""
         if is_stuck and where not in self._warned:
             self._warned.add(where)
-            warn(f"{self._name} is still waiting. {state}")
+            warn(f"{self._name} is still waiting. " + state)
         return state
 
     def _measure_age(self, key: object) -> float:
@@ -353,12 +359,12 @@ class _Reporter:
     ) -> tuple[str, bool]:
         """Return advice for the current state, and whether it is time to warn about it."""
         if view is None:
-            doctor = f"If this persists, run {format_hint(self._target, 'doctor')}"
+            doctor = Text("If this persists, run {}", format_hint(self._target, "doctor"))
             return doctor if self._target.is_cluster else "", age >= SLOW_SECONDS
         code = body["status"].get("code")
         if code in _WAITS_FOR_PEOPLE:
             approvals = format_hint(self._target, "approvals", self._name)
-            return _WAITS_FOR_PEOPLE[code].format(approvals=approvals), True
+            return Text(_WAITS_FOR_PEOPLE[code], approvals), True
         if (reason := (body["status"].get("pause") or {}).get("reason")) in _PAUSES:
             return _PAUSES[reason], True
         if view["phase"] == "Paused" or code in _NEED_PEOPLE:

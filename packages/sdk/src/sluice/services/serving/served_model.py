@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import httpx
 from sluice_base.network import find_proxy, load_authorities
+from sluice_base.text import Text
 from sluice_client import Prediction, Predictor
 from sluice_client.v2 import PROBABILITIES
 from sluice_kube.errors import SluiceError
@@ -63,8 +64,11 @@ def read_token(file: Path | None) -> str:
         token = "\n".join(decode_lines(file.read_bytes())).strip()
     if (file or token) and not re.fullmatch(r"[!-~]+", token):
         raise SluiceError(
-            f"{file or TOKEN_VARIABLE} does not contain a single token; it must contain only a"
-            " token from `sluice token create`, or a JWT",
+            Text(
+                "{} does not contain a single token; it must contain only a token from"
+                " {sluice token create}, or a JWT",
+                file or TOKEN_VARIABLE,
+            ),
             code="InvalidToken",
         )
     return token

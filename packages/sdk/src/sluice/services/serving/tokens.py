@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from sluice_base.text import Text
 from sluice_core.api.access import TokenSource
 from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
@@ -89,7 +90,7 @@ def revoke_tokens(
             which = "token" if token_id is None else "token with that ID"
             raise SpecError(
                 f"{name}: the client has no {which} in {store.describe()}",
-                hint=f"see `{target.format_command('token', 'list', name)}`",
+                hint=Text("see {}", target.name_command("token", "list", name)),
                 code="TokenNotFound",
             )
         return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)

@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import yaml
+from sluice_base.text import Text
 from sluice_components.predict.model import choose_stable
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures
@@ -126,7 +127,7 @@ def promote_model(request: PromotionRequest) -> Promotion:
         raise SpecError(
             f"{name}: the stable model has the digest {stable.digest or 'none'}, not"
             f" {request.digest}",
-            hint="wait for its rollout, or correct --digest",
+            hint=Text("wait for its rollout, or correct {--digest}"),
             code="DigestMismatch",
         )
     statement = read_statement(source, name, stable.digest)
@@ -164,8 +165,10 @@ def _check_local_destination(site: Site) -> None:
     if not site.target.home.is_dir():
         raise SpecError(
             f"{site.target.home}: the destination's state directory does not exist",
-            hint="check the path, or create it by applying its GovernancePolicy with `sluice apply"
-            " --home`",
+            hint=Text(
+                "check the path, or create it by applying its GovernancePolicy with"
+                " {sluice apply --home}"
+            ),
             code="DestinationNotFound",
         )
     local.check_workspace(site.target.home, site.workspace)
@@ -197,10 +200,15 @@ def _choose_document(request: PromotionRequest, source: Object, current: Object 
             raise SpecError(
                 f"{request.name}: the next stage has no such deployment, and spec.{named[0]}"
                 " cannot be copied to it",
-                hint="specify its ModelDeployment with --file",
+                hint=Text("specify its ModelDeployment with {--file}"),
                 code="MissingManifest",
             )
-        warn(f"{request.name}: copying the spec of this stage; to use another one, specify --file")
+        warn(
+            Text(
+                "{}: copying the spec of this stage; to use another one, specify {--file}",
+                request.name,
+            )
+        )
     metadata = {"name": request.name}
     if current:
         metadata |= {
@@ -218,6 +226,7 @@ def _read_document(file: Path, name: str, *, is_replaced: bool) -> Object:
             f"{file}: the file has no ModelDeployment {name}",
             hint="choose another file",
             code="DeploymentNotFound",
+            params={"deployment": name},
         )
     kinds = [one["kind"] for one in yaml.safe_load_all(file.read_bytes()) if one]
     if len(kinds) - kinds.count("ModelAttestation") > 1:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from sluice_base.errors import InvalidValueError
+from sluice_base.text import Text
 from sluice_core.api.governance import GovernancePolicy, KeyUse, StageRequirement, TrustedKey
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec
@@ -126,7 +127,9 @@ def read_statement(rollouts: Rollouts, name: str, digest: str = "") -> StageStat
             return StageStatement.parse(shown["statement"])
         if shown.get("promotion"):  # about to be signed, and newer than any other statement
             break
-    raise SpecError(f"{name}: {_explain_absence(status, digest)}", code="StatementNotFound")
+    raise SpecError(
+        Text("{}: {}", name, _explain_absence(status, digest)), code="StatementNotFound"
+    )
 
 
 def export_statement(target: Target, name: str, digest: str, to: Path | None) -> StageStatement:
@@ -157,7 +160,7 @@ def verify_file(
     else:
         raise SpecError(
             f"{rollouts.place} has no GovernancePolicy with keys",
-            hint="specify --key",
+            hint=Text("specify {--key}"),
             code="MissingArgument",
         )
     expected = Expectation(
@@ -237,7 +240,7 @@ def _parse_soak(text: str) -> timedelta:
     try:
         return parse_option(text)
     except InvalidValueError as error:
-        raise SpecError.wrap(error, "--min-soak: ") from None
+        raise SpecError.wrap(error, Text("{--min-soak}: ")) from None
 
 
 def _explain_absence(status: Status, digest: str) -> str:
@@ -246,7 +249,9 @@ def _explain_absence(status: Status, digest: str) -> str:
     judged = status.judged_revision
     if judged and judged.digest == digest:
         what = "bake" if status.phase is Phase.BAKING else "rollout"
-        return f"the {what} of {digest[:19]} has not finished; wait with `sluice rollout watch`"
+        return Text(
+            "the {} of {} has not finished; wait with {sluice rollout watch}", what, digest[:19]
+        )
     return (
         f"there is no statement about {digest[:19]}. The operator signs a few seconds after a"
         " rollout that ran under a policy with spec.stage; try again, or roll out the model again"

@@ -7,6 +7,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
+from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project
@@ -101,8 +102,10 @@ def upload_local_sources(sources: LocalSources, installation: ClusterServices) -
     if not root:
         raise ProjectError(
             f"the installation in {installation.place} has no location for uploads",
-            hint="upgrade its chart, or set `base: s3://bucket/folder` in cluster.yaml and run"
-            " `sluice pipeline upload`",
+            hint=Text(
+                "upgrade its chart, or set `base: s3://bucket/folder` in cluster.yaml and run"
+                " {sluice pipeline upload}"
+            ),
             code="LocalPathInCluster",
         )
     installation.open_store()
@@ -165,10 +168,10 @@ class ClusterTraining:
         """Upload local sources. A `base` that the user chose is never overwritten."""
         if base := options.load_cluster().settings.base:
             if any(source.is_local for source in project.sources):
-                command = options.target.format_command("pipeline", "upload")
+                command = options.target.name_command("pipeline", "upload")
                 inform(
                     f"reading the sources from {base}, the `base` in {FILE}; to train on local"
-                    f" files, remove `base` or run `{command}`"
+                    " files, remove `base` or run " + command
                 )
             return options
         sources = find_local_sources(project, options.file.parent)
@@ -180,7 +183,7 @@ class ClusterTraining:
     def _train_in_kubeflow(self, options: PipelineOptions, project: Project) -> Plain:
         settings = options.load_cluster().settings
         if settings.pages == KUBEFLOW_PAGES:
-            inform(f"to see the run, use `{options.target.format_command('open', 'kubeflow')}`")
+            inform(Text("to see the run, use {}", options.target.name_command("open", "kubeflow")))
         result = train_in_kubeflow(options, wait=self.mode.wait, key=self.mode.key)
         if not self.mode.wait or settings.tracking_uri:
             return result

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 from uuid import uuid4
 
+from sluice_base.errors import load_error
+from sluice_base.text import Text
 from sluice_components.parameter import pack
 from sluice_components.project.config import Project, as_parameter
 from sluice_kube.client import KubernetesClient
@@ -24,6 +26,7 @@ from sluice_pipelines.train import ClusterTarget
 
 from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
 from sluice.services.idempotency import KEY_LABEL
+from sluice.services.messages.stored_text import parse_stored
 from sluice.services.training.worker import MARK
 
 Plain = dict[str, Any]
@@ -178,7 +181,7 @@ class TrainingJob:
             if "result" in report:
                 return report
             if "error" in report:
-                raise self._failure(report["error"], report["code"], report.get("cause_code", ""))
+                raise self._restore_failure(report)
             if has_ended(pod):
                 problem = find_problem(pod)
                 raise self._failure(problem.text if problem else "it ended without a result")
@@ -241,9 +244,18 @@ class TrainingJob:
                     raise
             time.sleep(self.timeouts.poll)
 
+    def _restore_failure(self, report: Plain) -> PipelineError:
+        reason = parse_stored(report["error"])
+        error = self._failure(reason, report["code"], report.get("cause_code", ""))
+        if "cause" in report:  # the Job's image may be older than this client
+            cause = load_error(report["cause"])
+            error.hint, error.params = cause.hint, cause.params | {"log": self.log_command}
+            error.problem = cause.problem if cause.hint else error.problem
+        return error
+
     def _failure(self, reason: str, code: str = "", cause_code: str = "") -> PipelineError:
         return PipelineError(
-            f"Job {self.name} failed: {reason} (log: `{self.log_command}`)",
+            Text("Job {} failed: {} (log: `{}`)", self.name, reason, self.log_command),
             code=code or "PodFailed",
             cause_code=cause_code,
         )

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_components.register.run_history import (
     TrainingRun,
     TrialRun,
@@ -87,8 +88,11 @@ def pick_run(runs: Sequence[TrainingRun], text: str, target: Target) -> Training
     found = by_version or [run for run in runs if text and run.id.startswith(text)]
     if not found:
         raise NotFoundError(
-            f"{text!r} matches no run ID or model version;"
-            f" {format_hint(target, 'runs')} lists them",
+            Text(
+                "{!r} matches no run ID or model version; {} lists them",
+                text,
+                format_hint(target, "runs"),
+            ),
             code="RunNotFound",
         )
     if len(found) > 1:

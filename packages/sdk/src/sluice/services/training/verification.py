@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from sluice_base.environment import set_defaults
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_components.predict.job import LEDGER_URL
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_package.package import ModelPackage
@@ -114,7 +115,10 @@ def _describe_match(found: "Verification", recorded: ModelPackage) -> str:
 def _list_notes(found: "Verification", folder: Path) -> Iterator[str]:
     """Yield possible causes of a difference, and what was not compared."""
     if found.step == "ingest":
-        yield f"source paths were resolved against {folder.absolute()}; use --folder to change this"
+        yield Text(
+            "source paths were resolved against {}; use {--folder} to change this",
+            folder.absolute(),
+        )
     if found.changes:
         yield f"changed since training: {'; '.join(found.changes)}"
     if found.unrecorded:

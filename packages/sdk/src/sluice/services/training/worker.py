@@ -52,6 +52,7 @@ def main(request: Path) -> int:
                 "error": f"{error.step}: {error.reason}",
                 "code": error.code,
                 "cause_code": error.cause_code,
+                "cause": error.to_dict(),
             }
         except KNOWN_ERRORS as error:
             outcome = {"error": str(error), "code": getattr(error, "code", "")}

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from sluice_base.text import Text
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.gate_templates import Template
@@ -24,7 +25,7 @@ from sluice.services.installation.governance_objects import (
     delete_governance_object,
 )
 from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
-from sluice.services.installation.target import Target
+from sluice.services.installation.target import Target, name_namespace
 
 _Document = ModelDeployment | Template | GovernanceObject
 _KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
@@ -89,7 +90,7 @@ def _choose_namespace(source: str, documents: list[_Document], given: str) -> st
             raise SpecError(
                 f"{source}: {one.metadata.name} has metadata.namespace {stated}, but the file is"
                 f" being applied to {given}",
-                hint=f"change or remove that field, or use `-n {stated}`",
+                hint=Text("change or remove that field, or use {}", name_namespace(stated)),
                 code="NamespaceMismatch",
             )
         given = stated
@@ -116,6 +117,7 @@ def delete_object(name: str, target: Target) -> str:
             f"{plain}: deployment not found in namespace {objects.namespace}; existing deployments:"
             f" {', '.join(rollouts.names()) or 'none'}",
             code="DeploymentNotFound",
+            params={"deployment": plain},
         )
     objects.api.delete(MODEL_DEPLOYMENT, objects.namespace, plain)
     return f"{DEPLOYMENT}/{plain} is being deleted"

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_kube.errors import ClusterError
 
 from sluice.services.installation.cluster_services import ClusterServices, connect
@@ -49,7 +50,7 @@ def _open_web_uis(installation: ClusterServices, target: Target) -> dict[Compone
         raise failures[0]
     raise ClusterError(
         f"the installation in {installation.place} has no web UI",
-        hint=f"to reach its models, run {format_hint(target, 'open', Component.GATEWAY)}",
+        hint=Text("to reach its models, run {}", format_hint(target, "open", Component.GATEWAY)),
         code="ComponentNotInstalled",
     )
 
@@ -61,8 +62,8 @@ def _open(installation: ClusterServices, component: Component, port: int | None)
     except OSError as error:
         if port is not None:
             raise ClusterError(
-                f"--port {port}: {error.strerror}",
-                hint="choose another port, or use --port 0",
+                Text("{--port} {}: {}", port, error.strerror),
+                hint=Text("choose another port, or use {--port} 0"),
                 code="PortTaken",
             ) from error
     warn(f"port {wanted} is in use, so {component} gets another one")

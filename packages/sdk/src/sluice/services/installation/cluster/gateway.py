@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from sluice_base.text import Text
 from sluice_components.predict.model import REGISTRY_PREFIX, choose_stable, open_model
 from sluice_components.registry_address import find_default_uri
 from sluice_core.api.v1alpha1 import BackendType
@@ -55,11 +56,13 @@ def _require_stable(deployment: Object, target: Target) -> None:
         return
     if status.get("phase") == Phase.FAILED:
         command = format_hint(target, "rollout", "get", name)
-        problem = f"the deployment has no stable revision because it failed; see why with {command}"
+        problem = Text(
+            "the deployment has no stable revision because it failed; see why with {}", command
+        )
     else:
         command = format_hint(target, "rollout", "watch", name)
-        problem = f"the deployment has no stable revision yet; wait for it with {command}"
-    raise ClusterError(f"{name}: {problem}", code="NoStableRevision")
+        problem = Text("the deployment has no stable revision yet; wait for it with {}", command)
+    raise ClusterError(Text("{}: {}", name, problem), code="NoStableRevision")
 
 
 def _find_example(

@@ -74,7 +74,7 @@ class ClusterInstallation(Installation):
             cluster=cluster,
             namespace=namespace,
             place=f"namespace {namespace} of {where}",
-            advice_if_empty="check -n and --context, or apply a ModelDeployment",
+            advice_if_empty=Text("check {-n} and {--context}, or apply a ModelDeployment"),
         )
 
     @override

@@ -25,6 +25,7 @@ from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
 from sluice.services.messages.notices import inform, warn
+from sluice.services.messages.stored_text import parse_stored
 
 DEFAULT_PORT = 9000
 START_SECONDS = 120.0
@@ -99,7 +100,7 @@ def start(
     for body in home.objects.list(MODEL_DEPLOYMENT):
         for one in (body.get("status") or {}).get("conditions", ()):
             if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
-                warn(f"{name_of(body)}: {one['message']}")
+                warn(f"{name_of(body)}: " + parse_stored(one["message"]))
     return endpoint
 
 
@@ -271,7 +272,7 @@ def wait_until_listening(
     while (found := read_json(home.endpoint) or {}).get("pid") != pid:
         if ended():
             raise ExternalError(
-                f"Sluice failed to start:\n{log.last_lines()}",
+                "Sluice failed to start:\n" + parse_stored(log.last_lines()),
                 code="StartFailed",
                 params={"cause": log.find_code()},
             )

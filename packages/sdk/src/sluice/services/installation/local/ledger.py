@@ -1,5 +1,6 @@
 """Opens the ledger of a state directory."""
 
+from sluice_base.text import USE_CLUSTER, Phrase, Text
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
@@ -17,13 +18,20 @@ def open_local_ledger(target: Target, *, may_create: bool) -> Ledger:
         if not (may_create and (target.is_home_given or home.deployments())):
             raise LedgerError(
                 f"there is no ledger in {home.root.resolve()}",
-                hint="add -n NAMESPACE for a cluster, specify the state directory with --home, or"
-                " a remote ledger with --ledger",
+                hint=Text(
+                    "{} for a cluster, specify the state directory with {--home}{}",
+                    USE_CLUSTER,
+                    Phrase(cli=", or a remote ledger with --ledger", python=""),
+                ),
                 code="LedgerNotFound",
             )
         warn(
-            f"creating a new ledger in {home.root.resolve()}; to use another one, add -n NAMESPACE"
-            " for a cluster, or specify the state directory with --home"
+            Text(
+                "creating a new ledger in {}; to use another one, {} for a cluster, or specify the"
+                " state directory with {--home}",
+                home.root.resolve(),
+                USE_CLUSTER,
+            )
         )
     home.create()
     return open_ledger(home.ledger_url)
