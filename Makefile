@@ -20,7 +20,7 @@ BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate version verify snapshots demo bench wheel docs oracles clean \
-	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants \
+	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants coverage \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
@@ -102,6 +102,11 @@ test-servers-beside: environments
 test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
 	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
+
+coverage: environments ## Print the branch coverage of each unit by the first tier
+	rm -rf build/coverage
+	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4 --cov --cov-context test --cov-report=
+	$(RUN) python tools/unit_coverage.py
 
 variants: environments ## Run the variants that your changes affect; VARIANTS="tests/contracts/spark/" selects others
 	@set -ef; names=$${VARIANTS-$$(PYTHONPATH=tests .venv/bin/python -m support.selection)}; \

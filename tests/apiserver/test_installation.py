@@ -1,12 +1,18 @@
 """The contract of `Installation`, on a state directory and on a real API server."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
+from sluice.services.installation.access import VIEW_DEPLOYMENTS
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
+from sluice_base.errors import CodedError
 from sluice_core.api.load import parse_documents
 from sluice_core.errors import SpecError
+from sluice_core.types import ActionVerb
+from sluice_kube.errors import AlreadyExistsError
+from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from support.kube.sluice_kinds import install_kinds
 
 pytestmark = pytest.mark.filterwarnings("ignore:Sluice is not installed")
@@ -91,3 +97,54 @@ def test_deleting_a_missing_deployment_names_the_existing_ones(installation):
 
 def test_the_user_is_the_same_with_and_without_an_open_connection(installation):
     assert installation.find_user() == installation.find_user(installation.open_rollouts()) != ""
+
+
+def test_an_action_is_recorded_once_in_the_name_of_the_user(installation):
+    apply(installation, build_deployment(), TEMPLATE)
+    request = partial(
+        installation.request_action,
+        installation.open_rollouts(),
+        "churn",
+        ActionVerb.ABORT,
+        "churn-1a2b3c",
+        "test",
+        key="once",
+        step=None,
+    )
+    assert request().by == installation.find_user()
+    with pytest.raises(AlreadyExistsError):
+        request()
+
+
+def test_a_shared_login_sees_the_same_user_and_objects(installation):
+    apply(installation, build_deployment(), TEMPLATE)
+    namespace = installation.open_rollouts().namespace
+    with installation.share_login() as shared:
+        access = choose_installation(shared).open_access()
+        assert (access.user, access.namespaces) == (installation.find_user(), (namespace,))
+        assert list(map(name_of, access.list_objects(MODEL_DEPLOYMENT))) == ["churn"]
+        assert not access.find_denial(VIEW_DEPLOYMENTS, namespace, "churn")
+        assert access.list_denied(MODEL_DEPLOYMENT) == []
+
+
+def test_pending_events_belong_to_the_namespace_of_the_rollouts(installation):
+    folder, namespace = installation.locate_pending_events("training")
+    assert namespace == installation.open_rollouts().namespace
+    assert not folder.exists()
+
+
+@pytest.mark.filterwarnings("ignore:using the online store")
+def test_the_users_online_store_takes_precedence(installation, monkeypatch):
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", "redis://store.invalid/0")
+    with installation.locate_online_store() as url:
+        assert url == "redis://store.invalid/0"
+
+
+@pytest.mark.parametrize(
+    ("method", "argument"), [("open_ledger", "label"), ("open_router", "churn")]
+)
+def test_a_missing_service_is_reported_with_a_hint(installation, method, argument):
+    with pytest.raises(CodedError) as raised, getattr(installation, method)(argument):
+        pass
+    assert raised.value.code in {"NotInstalled", "LedgerNotFound", "NotRunning"}
+    assert "-n " in raised.value.hint

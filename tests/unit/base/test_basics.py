@@ -6,7 +6,7 @@ from sluice.services.messages.durations import parse_option
 from sluice.services.messages.error_messages import format_error
 from sluice_base.backoff import compute_backoff
 from sluice_base.durations import parse_duration
-from sluice_base.errors import InvalidValueError
+from sluice_base.errors import CodedError, InvalidValueError
 from sluice_base.masking import hide_passwords
 from sluice_base.times import format_micro_timestamp, format_timestamp, parse_timestamp
 from sluice_components.project import field_types
@@ -89,7 +89,9 @@ def test_another_hint_keeps_the_rest_of_an_error():
 
 
 def test_an_error_with_its_own_constructor_crosses_processes():
-    sent = PipelineFailedError("validate", "80%", "a.log", code="Contract", cause_code="TooMany")
+    sent = PipelineFailedError(
+        "validate", "80%", "a.log", code="Contract", cause=CodedError(code="TooMany")
+    )
     received = pickle.loads(pickle.dumps(sent))
     assert (type(received), vars(received)) == (PipelineFailedError, vars(sent))
     assert format_error(received) == "validate: 80% (log: a.log) [TooMany] [Contract]"

@@ -142,3 +142,19 @@ def test_no_file_names_a_machine_of_ours() -> None:
             continue
         found += [f"{path.relative_to(ROOT)}: {hit}" for hit in MACHINE_PATH.findall(text)]
     assert found == []
+
+
+def test_only_known_modules_change_environment_variables() -> None:
+    write = re.compile(
+        r"environ(\[.*\] =[^=]| \|=|\.(update|pop|setdefault|clear)\()|del os\.environ|putenv"
+    )
+    sources = (file for unit in UNITS for file in (ROOT / unit / "src").rglob("*.py"))
+    assert {
+        one.as_posix().rpartition("/src/")[2] for one in sources if write.search(one.read_text())
+    } == {
+        "sluice_base/environment.py",
+        "sluice_cli/completion.py",  # Click reads the words to complete from variables
+        "sluice_cli/start.py",  # as above
+        "sluice_package/portable/session.py",  # an edge bundle has no sluice_base
+        "sluice_pipelines/module_runner.py",  # sets up the environment of a forked step
+    }

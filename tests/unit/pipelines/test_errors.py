@@ -30,7 +30,7 @@ def test_the_code_that_a_step_raised_survives_its_log(monkeypatch, capsys):
         raise ContractError("80% of the rows", code="TooManyQuarantined")
     raised = "    sluice_components.errors.ContractError: 80% of the rows"
     failure = find_failure_in_log([*capsys.readouterr().err.splitlines(), *FRAMES, raised])
-    assert (failure.code, failure.cause_code) == ("Contract", "TooManyQuarantined")
+    assert (failure.code, failure.cause.code) == ("Contract", "TooManyQuarantined")
 
 
 def test_a_message_of_several_lines_is_kept_whole():

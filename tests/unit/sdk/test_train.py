@@ -78,6 +78,8 @@ def test_a_rejected_model_raises_and_has_no_version(first, client):
         client.train(ROWS, target="Benign", config=strict)
 
     assert (error.value.code, error.value.cause_code) == ("Acceptance", "AcceptanceFailed")
+    assert error.value.params["step"] == "register"
+    assert "`config`" in error.value.hint
     newest = client.runs("benign").iloc[0]
     run = client.run(newest["run"])
     assert not newest["accepted"]

@@ -82,11 +82,6 @@ class Clearance:
         return self._has_unmet(Effect.STOP)
 
     @property
-    def needs_sign_off(self) -> bool:
-        """Whether the class requires a tester."""
-        return any(one.effect is Effect.SIGN_OFF for one in self.requirements)
-
-    @property
     def signed_off(self) -> bool:
         """Whether the required testers have approved. True if the class requires none."""
         return not self._has_unmet(Effect.SIGN_OFF)

@@ -13,6 +13,7 @@ from sluice._options import require_text
 from sluice._rollout import Rollout, check_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
+from sluice.services import defaults
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.messages.python_wording import render_stored
 
@@ -167,8 +168,8 @@ class Deployments(ClientBase):
         manifest: Manifest,
         *,
         rate: float | None = None,
-        label_coverage: float = 1.0,
-        label_delay: str | timedelta = "0s",
+        label_coverage: float = defaults.PLAN_LABEL_COVERAGE,
+        label_delay: str | timedelta = defaults.PLAN_LABEL_DELAY,
     ) -> list[RolloutPlan]:
         """Return the steps and gates of each ModelDeployment in a manifest, without applying it.
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
 from sluice._options import to_location, to_names
+from sluice.services import defaults
 
 if TYPE_CHECKING:
     from sluice.services.features.inventory import Scope
@@ -148,7 +149,7 @@ class Features(ClientBase):
     def prune_features(
         self,
         *,
-        unused_for: timedelta | str = "7d",
+        unused_for: timedelta | str = defaults.PRUNE_UNUSED_FOR,
         dry_run: bool = False,
         project: PathLike | None = None,
         store: str = "",
@@ -167,7 +168,11 @@ class Features(ClientBase):
 
     @public
     def export_features(
-        self, folder: PathLike = "feature_repo", *, project: PathLike | None = None, store: str = ""
+        self,
+        folder: PathLike = defaults.FEAST_FOLDER,
+        *,
+        project: PathLike | None = None,
+        store: str = "",
     ) -> dict[str, Path]:
         """Export the project's views to a Feast repository, and return each view's Parquet file.
 

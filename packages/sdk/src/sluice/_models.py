@@ -15,6 +15,7 @@ from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, 
 from sluice._options import format_source, to_location, to_names, warn_all
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
+from sluice.services import defaults
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.messages.notices import inform
 
@@ -101,7 +102,7 @@ class Models(ClientBase):
         keep_missing: Sequence[str] = (),
         source_options: Mapping[str, Any] | None = None,
         to: PathLike | None = None,
-        alias: str = "challenger",
+        alias: str = defaults.ALIAS,
         registry: str = "",
         register_in: str = "",
         progress: bool = False,

@@ -24,6 +24,7 @@ from sluice._operation_results import (
 from sluice._options import require_text, to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
+from sluice.services import defaults
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
@@ -60,18 +61,18 @@ class Operations(ClientBase):
         rate: float | None = None,
         error_rate: float | None = None,
         slow_rate: float | None = None,
-        accuracy: float = 0.9,
-        disagreement: float = 0.05,
-        mean_error: float = 1.0,
-        prevalence: float = 0.02,
-        recall: float = 0.5,
-        auc: float = 0.8,
-        label_delay: str | timedelta = "1h",
+        accuracy: float = defaults.ACCURACY,
+        disagreement: float = defaults.DISAGREEMENT,
+        mean_error: float = defaults.MEAN_ERROR,
+        prevalence: float = defaults.PREVALENCE,
+        recall: float = defaults.RECALL,
+        auc: float = defaults.AUC,
+        label_delay: str | timedelta = defaults.LABEL_DELAY,
         profile: str = "flat",
         prometheus: str = "",
         revision: str = "",
-        runs: int = 200,
-        seed: int = 1,
+        runs: int = defaults.RUNS,
+        seed: int = defaults.SEED,
         jobs: int = 0,
         keep: PathLike | None = None,
         progress: bool = False,
@@ -116,9 +117,9 @@ class Operations(ClientBase):
         given = {name: _to_number(one, name) for name, one in traffic.items() if one is not None}
         target = replace(self._target, is_home_given=self._target.home.is_dir())
         options = rehearsal.RehearseOptions(
-            rate=given.get("rate", choices.RATE),
-            error_rate=given.get("error_rate", choices.ERROR_RATE),
-            slow_rate=given.get("slow_rate", choices.SLOW_RATE),
+            rate=given.get("rate", defaults.RATE),
+            error_rate=given.get("error_rate", defaults.ERROR_RATE),
+            slow_rate=given.get("slow_rate", defaults.SLOW_RATE),
             accuracy=_to_number(accuracy, "accuracy"),
             disagreement=_to_number(disagreement, "disagreement"),
             mean_error=_to_number(mean_error, "mean_error"),
@@ -197,7 +198,7 @@ class Operations(ClientBase):
     def doctor(
         self,
         *,
-        release: str = "sluice",
+        release: str = defaults.RELEASE,
         only: Iterable[str] = (),
         wait: float | None = None,
         progress: bool = False,
@@ -218,7 +219,7 @@ class Operations(ClientBase):
 
         self._require_cluster("`doctor()` checks a cluster")
         commands = SuggestedCommands(
-            namespace=self._target.namespace or "sluice",
+            namespace=self._target.namespace or defaults.NAMESPACE,
             release=require_text(release, "release"),
             kubeconfig=self._target.kubeconfig,
             context=self._target.context,
@@ -285,7 +286,7 @@ class Operations(ClientBase):
     def verify_backup(
         self,
         location: PathLike,
-        name: str = "latest",
+        name: str = defaults.BACKUP,
         *,
         method: VerifyMethod = "auto",
         progress: bool = False,

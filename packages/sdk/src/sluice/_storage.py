@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from sluice._base import ClientBase
 from sluice._boundary import public
+from sluice.services import defaults
 
 if TYPE_CHECKING:
     from sluice.services.erasure.garbage import GarbageCollection
@@ -15,7 +16,11 @@ class Storage(ClientBase):
 
     @public
     def collect_garbage(
-        self, older_than: str | timedelta = "30d", *, models: bool = False, dry_run: bool = False
+        self,
+        older_than: str | timedelta = defaults.GC_OLDER_THAN,
+        *,
+        models: bool = False,
+        dry_run: bool = False,
     ) -> "GarbageCollection":
         """Delete old step outputs, reports and logs, and the ledger's expired records.
 

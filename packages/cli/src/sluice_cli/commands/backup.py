@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.backup.part import Part
 from sluice.services.backup.verify_method import Method
 
@@ -107,7 +108,7 @@ def list_backups(
 @app.command()
 def verify(
     location: LocationArgument,
-    name: NameArgument = "latest",
+    name: NameArgument = defaults.BACKUP,
     method: Annotated[
         Method,
         typer.Option(

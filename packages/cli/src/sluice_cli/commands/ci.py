@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 
 from sluice_cli.options import (
@@ -26,7 +27,7 @@ _REPORT = Path("build/report")
 @with_target_excluding(home=False)
 def check(
     target: Target,
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     report: ReportOption = _REPORT,
     output: OutputOption = Output.TEXT,
@@ -74,7 +75,7 @@ def comment(
 @with_target
 def deploy(
     target: Target,
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
 ) -> None:

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import Target
 
 from sluice_cli.options import ContextOption, KubeconfigOption, NamespaceOption
@@ -16,7 +17,7 @@ def demo(
     out: Annotated[Path, typer.Option(help="output folder")] = Path("build/demo"),
     port: Annotated[
         int, typer.Option(help="in local mode: port to serve the model on, at 127.0.0.1")
-    ] = 9000,
+    ] = defaults.PORT,
     *,
     job: Annotated[
         bool,

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.doctor.group import Group
 
 from sluice_cli.options import Output, OutputOption
@@ -12,8 +13,10 @@ from sluice_cli.options import Output, OutputOption
 def doctor(
     namespace: Annotated[
         str, typer.Option("--namespace", "-n", help="namespace in which Sluice is installed")
-    ] = "sluice",
-    release: Annotated[str, typer.Option("--release", help="name of the Helm release")] = "sluice",
+    ] = defaults.NAMESPACE,
+    release: Annotated[
+        str, typer.Option("--release", help="name of the Helm release")
+    ] = defaults.RELEASE,
     kubeconfig: Annotated[
         Path | None, typer.Option("--kubeconfig", help="kubeconfig file; defaults to kubectl's")
     ] = None,

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
@@ -188,7 +189,7 @@ def prune(
     unused_for: Annotated[
         str,
         typer.Option(metavar="DURATION", help="keep the views that were filled within this time"),
-    ] = "7d",
+    ] = defaults.PRUNE_UNUSED_FOR,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="list the views without deleting them")
     ] = False,
@@ -215,7 +216,7 @@ def export(
     *,
     to: Annotated[
         Path, typer.Option("--to", help="a new or existing Feast repository", file_okay=False)
-    ] = Path("feature_repo"),
+    ] = Path(defaults.FEAST_FOLDER),
     file: FileOption = None,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     store: StoreOption = "",

@@ -4,7 +4,8 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.installation.target import HOME, Target, format_hint
+from sluice.services import defaults
+from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target, format_hint
 
 from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
 
@@ -21,8 +22,8 @@ def _parse_host(typed: str) -> str:
 
 def up(
     home: HomeOption = HOME,
-    port: Annotated[int, typer.Option(help="port for prediction requests")] = 9000,
-    workspace: WorkspaceOption = Path("build/sluice"),
+    port: Annotated[int, typer.Option(help="port for prediction requests")] = defaults.PORT,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     foreground: Annotated[
         bool, typer.Option("--foreground", help="run in the foreground until Ctrl-C")
     ] = False,

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
@@ -143,7 +144,7 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
     ] = "",
     alias: Annotated[
         str, typer.Option("--alias", help="alias to move to the new version")
-    ] = "challenger",
+    ] = defaults.ALIAS,
     register_in: Annotated[
         str,
         typer.Option(

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.target import Target
 
 from sluice_cli.options import (
@@ -29,7 +30,7 @@ BatchOption = Annotated[
 @with_target_excluding(home=False)
 def compile_pipeline(
     target: Target,
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
     image: ImageOption = "",
     objects: Annotated[
@@ -57,7 +58,7 @@ def compile_pipeline(
 @with_target_excluding(home=False)
 def upload_raw_data(
     target: Target,
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
 ) -> None:
     """Upload the project's sources to `base` in cluster.yaml, where cluster steps read them.
@@ -83,7 +84,7 @@ def schedule_pipeline(
     cron: Annotated[
         str, typer.Argument(help="minute hour day month weekday in UTC, such as '30 4 * * 1'")
     ],
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
     host: HostOption = "",
     output: OutputOption = Output.TEXT,
@@ -111,7 +112,7 @@ def schedule_pipeline(
 def list_schedules(
     target: Target,
     name: BatchOption = "",
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
     host: HostOption = "",
     output: OutputOption = Output.TEXT,
@@ -139,7 +140,7 @@ def list_schedules(
 def unschedule_pipeline(
     target: Target,
     name: BatchOption = "",
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
     host: HostOption = "",
 ) -> None:

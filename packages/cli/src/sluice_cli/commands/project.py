@@ -5,7 +5,8 @@ from typing import Annotated
 
 import typer
 from sluice.services.ci.provider import Provider
-from sluice.services.installation.target import Target
+from sluice.services.defaults import PROJECT_FILE
+from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import (
     ContextOption,
@@ -26,7 +27,7 @@ def init(
         str | None,
         typer.Argument(help="name of the model; optional with --ci for an existing project"),
     ] = None,
-    file: ProjectOption = Path("sluice.yaml"),
+    file: ProjectOption = PROJECT_FILE,
     tables: Annotated[
         list[str] | None,
         typer.Option(
@@ -139,8 +140,8 @@ def _split_pair(pair: str) -> tuple[str, str]:
 
 
 def train(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    file: ProjectOption = Path("sluice.yaml"),
-    workspace: WorkspaceOption = Path("build/sluice"),
+    file: ProjectOption = PROJECT_FILE,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     cluster: Annotated[bool, typer.Option("--cluster", help="train in Kubeflow")] = False,
     pods: Annotated[
         bool, typer.Option("--pods", help="train in one Pod per step, on a shared volume")

@@ -4,12 +4,10 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import Target
 from sluice.services.rehearse.choices import (
     DEFAULT_CANDIDATES,
-    ERROR_RATE,
-    RATE,
-    SLOW_RATE,
     Profile,
 )
 
@@ -60,24 +58,24 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     line: typer.Context,
     file: _FileOption,
-    rate: _RateOption = RATE,
-    error_rate: _ErrorOption = ERROR_RATE,
-    slow_rate: _SlowOption = SLOW_RATE,
-    accuracy: _AccuracyOption = 0.9,
-    disagreement: _DisagreementOption = 0.05,
-    label_delay: _DelayOption = "1h",
+    rate: _RateOption = defaults.RATE,
+    error_rate: _ErrorOption = defaults.ERROR_RATE,
+    slow_rate: _SlowOption = defaults.SLOW_RATE,
+    accuracy: _AccuracyOption = defaults.ACCURACY,
+    disagreement: _DisagreementOption = defaults.DISAGREEMENT,
+    label_delay: _DelayOption = defaults.LABEL_DELAY,
     profile: _ProfileOption = Profile.FLAT,
     prometheus: _PrometheusOption = "",
     revision: _RevisionOption = "",
     candidate: _CandidateOption = None,
-    runs: _RunsOption = 200,
-    seed: _SeedOption = 1,
+    runs: _RunsOption = defaults.RUNS,
+    seed: _SeedOption = defaults.SEED,
     jobs: _JobsOption = 0,
     keep: _KeepOption = None,
-    mean_error: _MeanErrorOption = 1.0,
-    prevalence: _PrevalenceOption = 0.02,
-    recall: _RecallOption = 0.5,
-    auc: _AucOption = 0.8,
+    mean_error: _MeanErrorOption = defaults.MEAN_ERROR,
+    prevalence: _PrevalenceOption = defaults.PREVALENCE,
+    recall: _RecallOption = defaults.RECALL,
+    auc: _AucOption = defaults.AUC,
     html: _HtmlOption = None,
     output: OutputOption = Output.TEXT,
 ) -> None:

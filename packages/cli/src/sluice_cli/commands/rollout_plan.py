@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target_excluding
@@ -18,10 +19,10 @@ def plan(
     ] = None,
     label_coverage: Annotated[
         float, typer.Option(help="share of the predictions that get a label")
-    ] = 1.0,
+    ] = defaults.PLAN_LABEL_COVERAGE,
     label_delay: Annotated[
         str, typer.Option(help="delay until a label arrives, such as 24h")
-    ] = "0s",
+    ] = defaults.PLAN_LABEL_DELAY,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
 ) -> None:

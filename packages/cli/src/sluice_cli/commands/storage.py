@@ -3,6 +3,7 @@
 from typing import Annotated
 
 import typer
+from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target
@@ -15,7 +16,7 @@ def gc(
     older_than: Annotated[
         str,
         typer.Option("--older-than", metavar="AGE", help="how long a file must have been unused"),
-    ] = "30d",
+    ] = defaults.GC_OLDER_THAN,
     models: Annotated[
         bool,
         typer.Option(

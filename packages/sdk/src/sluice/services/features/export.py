@@ -10,8 +10,9 @@ from sluice_components.privacy.ledgers import list_ledgers
 from sluice_components.project.load import load_project
 
 from sluice.errors import NotFoundError
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.features.erased_subjects import read_target_erasures
-from sluice.services.features.inventory import PROJECT_FILE, Scope
+from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import open_optional_store
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count

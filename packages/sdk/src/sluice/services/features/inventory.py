@@ -23,6 +23,7 @@ from sluice_package.digest import MANIFEST
 from sluice_package.layout import VIEWS
 from sluice_package.manifest import read_manifest
 
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.registry_access import open_registry
@@ -31,7 +32,6 @@ from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.monitor.objects import list_objects, parse_object
 from sluice.services.rollouts.status import open_rollouts
 
-PROJECT_FILE: Final = Path("sluice.yaml")
 _SERVING_ROLES: Final = ("stable", "candidate", "standby")
 
 

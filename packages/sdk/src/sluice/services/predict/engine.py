@@ -11,6 +11,8 @@ from sluice_components.project.parse import parse_sections
 from sluice_components.project.spark import SparkSettings
 from sluice_components.project.yaml_document import Document, read_document
 
+from sluice.services.defaults import PROJECT_FILE
+
 LOCAL: Final = "local"
 
 
@@ -27,7 +29,7 @@ def choose_spark(engine: str, base: str) -> SparkSettings | None:
     """
     if engine == LOCAL:
         return None
-    document = _read_project(Path(base, "sluice.yaml"))
+    document = _read_project(Path(base, PROJECT_FILE))
     spark = _parse_engine(document.values.get("engine"), document) if document else None
     if not engine:
         return spark

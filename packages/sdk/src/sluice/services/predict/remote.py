@@ -18,6 +18,7 @@ from sluice_pipelines.predict_runner import predict_in_pod
 from sluice_pipelines.settings import FILE
 from sluice_pipelines.train import ClusterTarget
 
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.cluster.presence import connect_if_installed
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import show_steps
@@ -89,7 +90,7 @@ class RemoteBatch:
 
     def _build_options(self) -> PipelineOptions:
         return PipelineOptions(
-            file=Path("sluice.yaml"), settings=self.settings, host=self.host, image=self.image
+            file=PROJECT_FILE, settings=self.settings, host=self.host, image=self.image
         )
 
     @contextmanager

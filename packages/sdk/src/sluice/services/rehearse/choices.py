@@ -1,19 +1,15 @@
-"""The traffic profiles, and the traffic and the candidates that are simulated by default."""
+"""The traffic profiles, and the candidates that are simulated by default."""
 
 from sluice_operator.simulation.profile import Profile
 
 __all__ = [
     "DEFAULT_CANDIDATES",
     "DETECTION_CANDIDATES",
-    "ERROR_RATE",
-    "RATE",
     "REGRESSION_CANDIDATES",
     "SCORE_CANDIDATES",
-    "SLOW_RATE",
     "Profile",
 ]
 
-RATE, ERROR_RATE, SLOW_RATE = 20.0, 0.005, 0.01
 DEFAULT_CANDIDATES = (
     "equal",
     "errors=1.5",

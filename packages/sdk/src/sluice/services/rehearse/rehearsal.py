@@ -16,11 +16,8 @@ from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.population import (
-    AUC,
     FLAG_METRICS,
     PRECISION,
-    PREVALENCE,
-    RECALL,
     SCORE_METRICS,
 )
 from sluice_operator.simulation.profile import Profile
@@ -70,10 +67,10 @@ class RehearseOptions:
     jobs: int
     """The number of processes, or 0 for one per core."""
     keep: Path | None
-    mean_error: float = 1.0
-    prevalence: float = PREVALENCE
-    recall: float = RECALL
-    auc: float = AUC
+    mean_error: float
+    prevalence: float
+    recall: float
+    auc: float
     target: Target = field(default_factory=Target)
     typed: frozenset[str] = frozenset()
     """The options that the user specified. They take precedence over a cluster's traffic."""

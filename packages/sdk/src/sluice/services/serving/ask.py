@@ -31,6 +31,7 @@ from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice import errors
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
@@ -43,7 +44,6 @@ from sluice.services.serving.served_model import (
     read_token,
 )
 
-PROJECT: Final = Path("sluice.yaml")
 _MAX_SHOWN: Final = 10
 """The number of problems that are listed individually. The rest are counted."""
 _TYPES: Final = {
@@ -193,9 +193,9 @@ def _find_project(question: Question) -> Project | None:
     """Return the model's project, which specifies the table format, or None."""
     if question.project is not None:
         return load_project(question.project)
-    if not PROJECT.exists():
+    if not PROJECT_FILE.exists():
         return None
-    project = load_project(PROJECT)
+    project = load_project(PROJECT_FILE)
     return project if question.name in {project.name, project.registered_name} else None
 
 
@@ -282,7 +282,7 @@ def _read_rows(
 
 def _locate_table(question: Question, table: str, project: Project | None) -> tuple[Path, Source]:
     """Return the project's folder, and the table with the project's format options."""
-    folder = (question.project or PROJECT).parent
+    folder = (question.project or PROJECT_FILE).parent
     source = parse_source({"path": table}, folder)
     if project is None:
         return folder, source

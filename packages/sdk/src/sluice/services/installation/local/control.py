@@ -24,10 +24,11 @@ from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
+from sluice.services import defaults
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.stored_text import parse_stored
 
-DEFAULT_PORT = 9000
+DEFAULT_PORT = defaults.PORT
 START_SECONDS = 120.0
 STOP_SECONDS = 30.0
 FULL_BYTES = 1_000_000
