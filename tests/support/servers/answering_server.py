@@ -64,7 +64,10 @@ def answering(
         def log_message(self, *_: Any) -> None:
             """Suppress logging."""
 
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    class Server(ThreadingHTTPServer):
+        request_queue_size = 128  # the default of 5 drops connections in a burst
+
+    server = Server(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
     seen = AnsweringServer(url=f"http://127.0.0.1:{server.server_port}/")
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
