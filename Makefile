@@ -8,7 +8,7 @@ OWN_LOCKS := packages/serving packages/serving-v1
 UNITS := $(patsubst %/src,%,$(wildcard */src packages/*/src))
 SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))
 CORES := $(shell getconf _NPROCESSORS_ONLN)
-PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
+PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder --max-worker-restart 0 $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh
 SUBMAKE := env MAKEFLAGS= $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
@@ -19,7 +19,7 @@ PARTS ?= parts
 BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
-.PHONY: help init environments fmt lint type type-others generate version verify snapshots demo bench wheel docs oracles clean \
+.PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants coverage \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
@@ -137,6 +137,9 @@ version: $(UV) ## Set the version of all packages, images and charts, as in `mak
 	python3 tools/release/set_version.py $(VERSION)
 	for project in . $(OWN_LOCKS) tools/images/mlflow; do $(UV) lock --quiet --project $$project || exit 1; done
 	$(SUBMAKE) generate
+
+verify-locks: $(UV) ## Fail when a lock file does not match its pyproject.toml; needs the default package index
+	for project in . $(OWN_LOCKS); do $(UV) lock --check --quiet --project $$project || exit 1; done
 
 verify: environments ## Fail when a generated file is not up to date
 	$(RUN) python tools/release/set_version.py --check

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 180
     container:
       image: golang:bookworm # the tests install Debian's packages, and compile Go modules
-      options: --privileged --init --shm-size 8g --volume /var/cache/sluice # the test node runs containers
+      options: --privileged --cgroupns host --init --shm-size 8g --volume /var/cache/sluice # the test node runs containers
     env:
       CI_BASE: ${{ github.event.pull_request.base.sha }}
       SLUICE_NODE_HOME: /var/cache/sluice/node
@@ -27,10 +27,13 @@ jobs:
         with:
           fetch-depth: 0 # CI compares with an earlier commit
           persist-credentials: false
-      - name: Install Python
+      - name: Install Python and micromamba
         run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -qq && apt-get install -y -qq python3-venv
+          curl -fsSL -o /usr/local/bin/micromamba \
+            https://github.com/mamba-org/micromamba-releases/releases/download/2.3.2-0/micromamba-linux-64
+          chmod +x /usr/local/bin/micromamba
       - name: Run the tests
         run: |
           if [ -n "$CI_BASE" ] && git diff --quiet "$CI_BASE" -- '*uv.lock' '*go.sum'; then

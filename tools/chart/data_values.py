@@ -1,9 +1,9 @@
 """Values of the storage charts: PostgreSQL, the object store, the ledger and MLflow."""
 
-from importlib.metadata import version as package_version
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
+from sluice_base.version import VERSION
 from sluice_ledger.server.settings import Settings
 
 from tools.chart.part import (
@@ -79,7 +79,7 @@ class Buckets(Part):
 
     names: tuple[Bucket, ...] = ("mlflow", "mlpipeline")
     """Buckets to create. They are never deleted."""
-    image: Image = Image(repository="sluice-mlflow", tag=package_version("sluice-operator"))
+    image: Image = Image(repository="sluice-mlflow", tag=VERSION)
     """Image that contains Python and boto3."""
     resources: Resources = sized("50m", "96Mi", "500m", "256Mi")
     """Resources of the Job."""

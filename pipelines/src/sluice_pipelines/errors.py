@@ -85,12 +85,12 @@ class PipelineFailedError(PipelineError):
     ) -> None:
         """Store the parts for callers that format the error themselves."""
         super().__init__(
-            Text("{}: {} (log: {})", step, reason, log),
+            f"{step}: " + reason + f" (log: {log})",
             code=code,
             cause_code=cause.code if cause else "",
             params={**(cause.params if cause else {}), "step": step, "log": log},
         )
-        if cause and cause.hint:  # the reason includes it
+        if cause and cause.hint and str(cause) in reason:  # the reason is only the first paragraph
             self.problem, self.hint = f"{step}: " + cause.problem, cause.hint
         self.step = step
         self.reason = reason

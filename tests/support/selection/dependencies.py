@@ -47,7 +47,8 @@ class Dependencies:
             return
         text = path.read_text(encoding="utf-8")
         written = _PATH_IN_TEXT.findall(text) if file.startswith("tests/") else ()
-        paths = (whole or "/".join(parts.split('"')[1::2]) for parts, whole in written)
+        paths = {whole or "/".join(parts.split('"')[1::2]) for parts, whole in written}
+        paths.discard("tests")  # the start of a computed path, which would link all tests
         if prefixes := (*paths, *self._needs.get(file, ())):
             yield from (other for other in self._files if other.startswith(prefixes))
         if path.name.startswith("test_"):

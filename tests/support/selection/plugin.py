@@ -16,12 +16,13 @@ _RESULTS = os.environ.pop("TEST_RESULTS", "")
 _CATALOG = pytest.StashKey[Catalog]()
 _OMITTED = pytest.StashKey[bool]()
 _deselected: list[str] = []
+_started: set[str] = set()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-variants", action="store_true", help="omit tests/variants.toml")
     parser.addoption("--variants", metavar="'PATTERN...'", help="run only these, in this order")
-    parser.addoption("--until", type=float, help="start no variant after this Unix time")
+    parser.addoption("--until", type=float, help="skip what would end after this Unix time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -50,8 +51,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     option = item.config.option
-    if option.variants and option.until and time.time() > option.until:
+    if not (option.variants and option.until):
+        return
+    catalog = item.config.stash[_CATALOG]
+    variant = catalog.find_variant(item.nodeid)
+    # its first test sets up the fixtures, which can take most of its time
+    if time.time() + (0 if variant in _started else catalog.seconds[variant]) > option.until:
         pytest.skip(LATE)
+    _started.add(variant)
 
 
 @pytest.hookimpl(wrapper=True)

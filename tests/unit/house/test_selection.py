@@ -12,6 +12,8 @@ from support.selection.dependencies import Dependencies
 from support.selection.plan import choose, find_base, git, list_changes
 from support.selection.results import list_omitted, list_unproven, read_outcomes
 
+DEPLOY_TASK = "packages/sdk/src/sluice/services/deploy/task.py"
+PREDICTOR = "packages/package/src/sluice_package/predictor.py"
 CATALOG = Catalog.read(ROOT)
 NAMES = [path.relative_to(ROOT).as_posix() for path in files()]
 PROJECT = {
@@ -94,8 +96,8 @@ def graph():
         ("tests/conftest.py", ""),
         ("uv.lock", ""),
         ("tests/support/eventually.py", "apiserver|spark|streams"),
-        ("packages/sdk/src/sluice/services/deploy/task.py", "orchestrators"),
-        ("packages/package/src/sluice_package/predictor.py", "spark|streams"),
+        (DEPLOY_TASK, "orchestrators"),
+        (PREDICTOR, "spark|streams"),
         ("helm/operator/values.yaml", "charts/"),
         ("manifests/crd/modeldeployments.yaml", "test_crd_"),
         ("packages/serving-v1/Dockerfile", "test_images"),
@@ -106,6 +108,26 @@ def test_a_change_selects_the_variants_that_it_can_break(graph, changed, variant
     paths = [find_path(one) for one in CATALOG.seconds if re.search(variants, one)]
     assert paths
     assert [path for path in paths if graph.measure(path, {changed}) is None] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changed", "variant"),
+    [
+        (DEPLOY_TASK, "tests/contracts/orchestrators/test_examples.py"),
+        (PREDICTOR, "tests/contracts/spark/"),
+        (PREDICTOR, "tests/contracts/streams/"),
+    ],
+)
+def test_the_nearest_variants_fit_into_every_run(graph, changed, variant):
+    steps = {one: graph.measure(find_path(one), {changed}) for one in CATALOG.seconds}
+    affected = {one: count for one, count in steps.items() if count is not None}
+    assert all(variant in choose(CATALOG.seconds, affected, str(seed), 900) for seed in range(50))
+
+
+@pytest.mark.slow
+def test_an_unrelated_source_file_does_not_affect_a_variant(graph):
+    assert graph.measure("tests/contracts/spark/", {DEPLOY_TASK}) is None
 
 
 @pytest.mark.slow

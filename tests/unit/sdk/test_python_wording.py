@@ -16,6 +16,7 @@ from sluice.services.messages.error_classes import choose_error_class
 from sluice.services.messages.python_wording import render, render_stored
 from sluice_base.errors import CodedError
 from sluice_base.text import Text
+from sluice_pipelines.errors import PipelineFailedError
 from support.house import ROOT
 
 
@@ -32,6 +33,7 @@ from support.house import ROOT
         ("with `sluice rollout resume`", "with `client.rollout(name).resume()`"),
         ("`sluice retrain churn --force`", "`client.retrain('churn', force=True)`"),
         ("`sluice token create churn app`", "`client.create_token('churn', 'app')`"),
+        ("pass --other a=[1] or --other decimal=','", None),
         ("use `promote --full`", "use `promote(full=True)`"),
         ("an open quote in `sluice monitor 'a`", None),
         ("pass --target COLUMN, or add --correct", "pass `target`, or add `correct=True`"),
@@ -81,6 +83,17 @@ def test_no_field_of_an_error_shows_a_password():
         raise CodedError(url, hint=f"check {url}", params={"url": url})
     assert "db.invalid" in raised.value.params["url"]
     assert "secret" not in repr((raised.value, vars(raised.value)))
+
+
+def test_the_problem_is_masked_as_strictly_as_the_message():
+    with pytest.raises(sluice.SluiceError) as raised, translate_errors():
+        raise CodedError("h/x?auth=letmein is invalid", hint="use s3://b")
+    assert "letmein" not in raised.value.problem
+
+
+def test_advice_in_the_log_of_a_pod_is_shown_for_python():
+    with pytest.raises(sluice.TrainingError, match=r"client\.pipeline"), translate_errors():
+        raise PipelineFailedError("ingest", "run `sluice pipeline upload`", "a.log")
 
 
 def test_every_code_of_a_missing_object_is_a_not_found_error():

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from sluice_base.text import get_text
 from sluice_features.errors import FeatureError
 from sluice_features.online import STORE_VARIABLE, OnlineStore, StoreError, ViewStatus, open_store
 from sluice_features.online.fill import fill_store
@@ -215,6 +216,6 @@ def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:
             snapshot = open_source(view.base, view.source).snapshot()
             return load_events(session, view.source, view.spec, view.base), snapshot
     except DataError as error:
-        message = error.without_data if view.is_personal else str(error)
-        named = message if message.startswith("view ") else f"view {view.spec.name}: {message}"
+        message = error.without_data if view.is_personal else get_text(error)
+        named = message if message.startswith("view ") else f"view {view.spec.name}: " + message
         raise type(error)(named, code=error.code) from None

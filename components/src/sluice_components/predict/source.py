@@ -64,7 +64,8 @@ class SourceRows:
             near = get_close_matches(name, self.schema.names, n=1)
             hint = f"did you mean {near[0]!r}?" if near else "add it, or correct its name"
             raise SourceError(
-                f"{self.title}: there is no column {name!r}, {purpose}; {hint}",
+                f"{self.title}: there is no column {name!r}, " + purpose,
+                hint=hint,
                 code="UnknownColumn",
             )
 

@@ -10,6 +10,8 @@ from itertools import pairwise
 from typing import Final
 from urllib.parse import unquote
 
+from sluice_base.text import Text
+
 Span = tuple[int, int]
 
 HIDDEN: Final = "***"
@@ -135,9 +137,13 @@ class Login:
     password: str
 
 
-def hide_passwords(text: str) -> str:
-    """Return a message with the credentials in its addresses and connection strings hidden."""
-    return hide_parameters(hide_logins(text), any_value="://" in text)
+def hide_passwords(text: str, *, whole: str = "") -> str:
+    """Return a message with the credentials in its addresses and connection strings hidden.
+
+    If the text is a part of the message `whole`, it is masked as strictly as that message.
+    """
+    masked = hide_parameters(hide_logins(text), any_value="://" in text or "://" in whole)
+    return text if isinstance(text, Text) and masked == text else masked  # keeps its parts
 
 
 def hide_invalid_address(address: str) -> str:

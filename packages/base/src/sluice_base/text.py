@@ -22,7 +22,9 @@ class Option:
 
     flag: str
     value: str = ""
-    """A value, `KEY=VALUE`, or a placeholder in capitals."""
+    """A value, `KEY=VALUE`, or a placeholder such as `NAME`."""
+    spelling: str = ""
+    """How a stored text wrote the option."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +93,7 @@ def format_part(part: Part) -> str:
         case Command(words, selection):
             return f"`{shlex.join(['sluice', *words, *selection])}`"
         case Option(flag, value):
-            return f"{flag} {shlex.quote(value)}" if value else flag
+            return part.spelling or (f"{flag} {shlex.quote(value)}" if value else flag)
         case Phrase():
             return part.cli
         case str():

@@ -75,7 +75,8 @@ def describe_error(error: Exception) -> Problem:
         message = f"The Kubernetes API server is not responding. Details: {format_message(error)}"
         return Problem(HTTPStatus.SERVICE_UNAVAILABLE, message, code)
     kind = type(error) if isinstance(error, errors.SluiceError) else choose_error_class(error, code)
-    cause, hint = (hide_passwords(str(getattr(error, name, ""))) for name in ("problem", "hint"))
+    texts = (str(getattr(error, name, "")) for name in ("problem", "hint"))
+    cause, hint = (hide_passwords(text, whole=str(error)) for text in texts)
     status = _STATUSES.get(kind, HTTPStatus.BAD_GATEWAY)
     return Problem(status, format_message(error), code, cause, hint)
 

@@ -7,6 +7,7 @@ from functools import wraps
 from typing import ParamSpec, TypeVar
 
 from sluice_base.masking import hide_passwords
+from sluice_pipelines.errors import PipelineFailedError, RunFailedError
 
 from sluice import errors
 from sluice._environment_defaults import TEMPORARY_DEFAULTS
@@ -14,6 +15,7 @@ from sluice._interrupts import protect_imports
 from sluice.services.messages.error_classes import choose_error_class
 from sluice.services.messages.error_messages import KNOWN_ERRORS, build_text
 from sluice.services.messages.python_wording import render
+from sluice.services.messages.stored_text import parse_stored
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -49,7 +51,7 @@ def translate_errors(
         for path, name in (files or {}).items():
             for form in sorted((path, os.path.relpath(path)), key=len, reverse=True):
                 text = text.replace(form, name)
-        return hide_passwords(text)
+        return text
 
     try:
         yield
@@ -66,6 +68,12 @@ def translate_errors(
 
 def _copy_texts(error: Exception, to: errors.SluiceError, show: Callable[[str], str]) -> None:
     message = build_text(error)
-    to.args = (show(message),)
-    to.problem, to.hint = show(getattr(error, "problem", message)), show(getattr(error, "hint", ""))
-    to.params = {name: show(value) for name, value in getattr(error, "params", {}).items()}
+    if isinstance(error, PipelineFailedError | RunFailedError):  # it may come from a Pod's log
+        message = parse_stored(message)
+
+    def convert(text: str) -> str:
+        return hide_passwords(show(text), whole=message)
+
+    to.args, to.hint = (convert(message),), convert(getattr(error, "hint", ""))
+    to.problem = convert(getattr(error, "problem", message) if to.hint else message)
+    to.params = {name: convert(value) for name, value in getattr(error, "params", {}).items()}

@@ -14,6 +14,7 @@ from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTim
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
 from sluice.services.messages.python_wording import render_stored
+from sluice.services.messages.stored_text import parse_stored
 from sluice.services.messages.text import hide_passwords
 
 if TYPE_CHECKING:
@@ -295,7 +296,7 @@ class Retraining:
         with show_progress(is_shown=progress):
             for run in retraining.follow_run(target, self._run, seconds):
                 for line in retraining.list_news(target, run, shown):
-                    inform(shown := line)
+                    inform(parse_stored(shown := line))
                 if run.settled_at:
                     return build_retraining(target, run)._require_success()  # noqa: SLF001 - same class
         if is_down(target):

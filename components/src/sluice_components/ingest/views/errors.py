@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from sluice_base.text import get_text
 from sluice_features.errors import FeatureError
 
 from sluice_components.errors import DataError
@@ -20,5 +21,5 @@ def convert_feature_errors(where: str = "") -> Iterator[None]:
     except FeatureError as error:
         prefix = f"{where}: " if where else ""
         raise DataError(
-            f"{prefix}{error}", f"{prefix}{error.without_data}", code=error.code
+            prefix + get_text(error), prefix + error.without_data, code=error.code
         ) from error

@@ -63,7 +63,7 @@ def submit_event(target: Target, event: AuditEvent) -> None:
         if not _deliver(target, role, folder, (event,)):
             folder.put([event])
     except _ERRORS as error:
-        warn(f"cannot record this in the audit log: {error}")
+        warn(Text("cannot record this in the audit log: {}", error))
 
 
 def forward_training(target: Target, workspace: Path, digest: str) -> None:

@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from pydantic_core import to_jsonable_python
+from sluice_base.text import Text
 from sluice_core.api.incident import Incident
 from sluice_core.governance.evidence import read_package_files
 from sluice_core.types import REGISTRY_PREFIX
@@ -136,10 +137,10 @@ def _collect(trail: AuditTrail, options: DossierOptions) -> Material:
     digest = resolve_model(trail, options.model) if options.model else ""
     revision = history.find_model(digest) if digest else _find_last_stable(history)
     if revision is None:
-        command = trail.source.target.format_command("audit", "log", "--deployment", options.name)
+        command = trail.source.target.name_command("audit", "log", "--deployment", options.name)
         raise NotFoundError(
             f"the audit log has no {options.model or 'model'} in the deployment {options.name}",
-            hint=f"see `{command}`",
+            hint="see " + command,
             code="ModelVersionNotFound",
         )
     deployment = history.describe_last_use(revision, find_present(trail))
@@ -228,7 +229,7 @@ def _copy_log(source: AuditSource, folder: Path) -> AuditVerification:
     try:
         notes.append(make_checkpoint(source.target, source.url, None).checkpoint.note)
     except LedgerError as error:
-        warn(f"cannot sign the newest entries: {error}")
+        warn(Text("cannot sign the newest entries: {}", error))
     if notes:
         (folder / CHECKPOINTS).write_text("\n".join(dict.fromkeys(notes)), encoding="utf-8")
     try:

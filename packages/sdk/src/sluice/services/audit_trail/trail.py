@@ -245,7 +245,7 @@ def _list_live(target: Target, name: str | None) -> dict[Key, Object]:
     except SluiceError as error:
         if not error.code.endswith(("Forbidden", "NotInstalled")):
             raise
-        warn(f"cannot check whether the audit log has every deployment: {error}")
+        warn(Text("cannot check whether the audit log has every deployment: {}", error))
         return {}
     return {
         (namespace_of(one), name_of(one)): one for one in bodies if name in {None, name_of(one)}

@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.sql import SQL, Composed, Identifier, Literal
+from sluice_base.text import Option, Text
 from sluice_core.text import format_count
 from sluice_ledger.audit.records import STARTUP_KINDS
 from sluice_ledger.postgres.migrate import migrations
@@ -203,11 +204,11 @@ class DatabaseStore:
                 yield connection
         except psycopg.Error as error:
             cause = " ".join(str(error).split())
-            advice = f"check --{self.part} and {self._variable}"
+            advice: str = Text("check {} and {}", Option(f"--{self.part}"), self._variable)
             if "certificate" in cause:
                 advice = f"add sslrootcert=FILE to the URL, or set {self.part}.database.ca"
             raise BackupError(
-                f"{self._title}: {cause}; {advice}", code="DatabaseFailure"
+                f"{self._title}: {cause}", hint=advice, code="DatabaseFailure"
             ) from error
 
     def _check_source(self, connection: Connection) -> str:
@@ -216,7 +217,8 @@ class DatabaseStore:
             raise BackupError(
                 f"{self._title} is behind a connection pooler in transaction mode, such as"
                 " PgBouncer, where pg_dump would break the connections of other clients. Set"
-                f" --{self.part}, or backup.databases.{self.part} in the chart, to the server"
+                + Text(" {}", Option(f"--{self.part}"))
+                + f", or backup.databases.{self.part} in the chart, to the server"
                 " itself or to a pool in session mode",
                 code="TransactionPooler",
             )
@@ -305,7 +307,7 @@ class DatabaseStore:
         return BackupError(
             f"{self._title} has no version in {self._layout.version_table}, so it is not the"
             f" {self.part} database",
-            hint=f"check --{self.part}, and that the service has started",
+            hint=Text("check {}, and that the service has started", Option(f"--{self.part}")),
             code="WrongDatabase",
         )
 
@@ -455,9 +457,9 @@ def _parse_url(part: Part, url: str) -> dict[str, Any]:
         if not any("@" in str(settings.get(key)) for key in ("host", "port", "dbname")):
             return settings
     raise BackupError(
-        f"--{part}: invalid URL",
-        hint="use postgresql://HOST:PORT/DATABASE with USER@ before the host, and set the password"
-        f" in SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it",
+        Text("{}: invalid URL", Option(f"--{part}")),
+        hint="use postgresql://HOST:PORT/DATABASE with the user before the host, and set the"
+        f" password in SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it",
         code="InvalidDatabaseUrl",
     )
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from sluice_base.text import Option, Text
+from sluice_base.text import Option, Text, join_texts
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 
@@ -168,7 +168,8 @@ def restore(
     if absent := [part for part in Part if part not in {*present, *installation.skipped}]:
         raise BackupError(
             f"Backup {backup.name} does not include {', '.join(absent)}",
-            hint=f"choose another backup, or pass {' '.join(f'--skip {part}' for part in absent)}",
+            hint="choose another backup, or pass "
+            + join_texts(" ", (Option("--skip", str(part)) for part in absent)),
             code="PartNotInBackup",
         )
     plan = [(file, _add_erasures(one, backup.repository, location)) for file, one in plan]

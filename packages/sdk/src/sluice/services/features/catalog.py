@@ -70,7 +70,7 @@ def prune_features(
     for gap in found.gaps:
         if gap.is_required or gap.code != "ModelVersionNotFound":
             raise FeatureError(
-                f"nothing was deleted, because the views in use are not all known: {gap.message}",
+                "nothing was deleted, because the views in use are not all known: " + gap.message,
                 code="ViewUsersUnknown",
             )
     with open_target_store(scope.target, scope.store) as store:

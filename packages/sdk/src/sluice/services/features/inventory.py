@@ -80,7 +80,7 @@ class Inventory:
         try:
             yield
         except KNOWN_ERRORS as error:
-            message, code = f"{subject}: {format_message(error)}", getattr(error, "code", "")
+            message, code = f"{subject}: " + format_message(error), getattr(error, "code", "")
             self.gaps.append(Gap(message=message, code=code, is_required=is_required))
 
 

@@ -106,7 +106,7 @@ class Inventory:
         try:
             yield
         except KNOWN_ERRORS as error:
-            self.gaps.append(f"{subject}: {error}")
+            self.gaps.append(Text("{}: {}", subject, error))
 
 
 def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:

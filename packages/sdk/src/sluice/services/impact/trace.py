@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.masking import hide_passwords
-from sluice_base.text import Text
+from sluice_base.text import Text, join_texts
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_components.project.yaml_document import read_document
@@ -48,14 +48,14 @@ def trace_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None) -> 
     impact = {"kind": kind, "name": hide_passwords(name), **trace_change(changes[kind], inventory)}
     if not impact["projects"] and not impact["models"]:
         lines = [f"{name}: {changes[kind].explain_absence()}", *format_coverage(impact)]
-        raise ProjectError("\n".join(lines), code="UnknownName")
+        raise ProjectError(join_texts("\n", lines), code="UnknownName")
     return impact
 
 
 def format_coverage(impact: Mapping[str, Any]) -> list[str]:
     """Return one line for what was inspected, and one for each item that was not."""
     counts = ", ".join(f"{what} {count:,}" for what, count in impact["lookedAt"].items())
-    return [f"inspected: {counts}", *(f"not inspected: {gap}" for gap in impact["notLookedAt"])]
+    return [f"inspected: {counts}", *("not inspected: " + gap for gap in impact["notLookedAt"])]
 
 
 def _is_project_file(file: Path) -> bool:

@@ -1,5 +1,6 @@
 """Checks the URL of a ledger that the user has specified."""
 
+from sluice_base.text import Text
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
 
@@ -10,6 +11,10 @@ def require_ledger_file(url: str, setting: str) -> None:
     if file and not file.exists():
         raise LedgerError(
             f"there is no ledger at {file.resolve()}",
-            hint=f"check the path in {setting}, or omit {setting} to use the installation's ledger",
+            hint=Text(
+                "check the path in {}, or omit {} to use the installation's ledger",
+                setting,
+                setting,
+            ),
             code="LedgerNotFound",
         )

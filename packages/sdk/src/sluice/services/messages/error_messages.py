@@ -22,7 +22,7 @@ def format_error(failure: BaseException) -> str:
 
 def format_message(failure: BaseException) -> str:
     """Return the message, without the passwords of URLs."""
-    return hide_passwords(str(build_text(failure)))
+    return hide_passwords(build_text(failure))
 
 
 def build_text(failure: BaseException) -> str:

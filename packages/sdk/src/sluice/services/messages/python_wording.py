@@ -114,4 +114,4 @@ def _to_argument(name: str, value: str) -> str:
     key, is_pair, item = value.partition("=")
     if is_pair:
         return f"{name}={{{key!r}: {item!r}}}"
-    return f"{name}={value!r}" if value and not value.isupper() else name
+    return name if value in {"", "NAME", "COLUMN", "URL"} else f"{name}={value!r}"

@@ -33,7 +33,7 @@ def _parse_advice(piece: str) -> Part:
     except ValueError:  # a quote is not closed
         return piece
     if words[0].startswith("--"):
-        return Option(words[0], "".join(words[1:]))
+        return Option(words[0], "".join(words[1:]), piece)
     if piece == format_part(command := Command(words[1:])):
         return command
     return PROMOTE_FULLY if piece == PROMOTE_FULLY.cli else piece

@@ -90,5 +90,5 @@ def _open_ledger(installation: ClusterServices) -> str:
                 hint=Text("to predict without the ledger, add {--no-record}"),
                 code=error.code,
             ) from error
-        warn(f"the batch will not be recorded: {error}")
+        warn(Text("the batch will not be recorded: {}", error))
         return ""

@@ -7,7 +7,7 @@ from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from sluice_base.text import Text
+from sluice_base.text import Text, get_text
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.reviews.ledger import iterate_reviews
 from sluice_core.errors import SpecError
@@ -80,7 +80,7 @@ class ReviewQueue:
         try:
             self.ledger.append_reviews(row for row in rows if row.inputs)
         except LedgerError as error:
-            warn(f"rows that have left the queue cannot be used for training: {error}")
+            warn(Text("rows that have left the queue cannot be used for training: {}", error))
 
 
 @contextmanager
@@ -132,4 +132,4 @@ def warn_if_not_deployed(target: Target, name: str) -> None:
         with suppress(ClusterError):  # a labeller needs no permission to read deployments
             open_rollouts(target).find(name)
     except SpecError as error:
-        warn(str(error))
+        warn(get_text(error))

@@ -20,6 +20,7 @@ from sluice.services.installation.home import report_new_home
 from sluice.services.installation.target import Target
 from sluice.services.installation.token_store import FileStore, SecretStore
 from sluice.services.messages.notices import warn
+from sluice.services.messages.stored_text import parse_stored
 from sluice.services.rollouts.status import open_rollouts
 
 __all__ = [
@@ -67,7 +68,7 @@ def list_tokens(target: Target, name: str) -> list[TokenRecord]:
     records, problem = token_file.parse_tokens(store.read())
     if not records:
         choose_installation(target).warn_if_absent()
-    _warn(warning, problem and f"{store.describe()}: {problem}")
+    _warn(warning, problem and f"{store.describe()}: " + parse_stored(problem))
     return list(records)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
+from sluice_base.text import get_text
 from sluice_kube.errors import ClusterError
 
 from sluice.services.installation.target import Target
@@ -28,7 +29,7 @@ def connect_if_installed(target: Target) -> Iterator["ClusterServices | None"]:
         except ClusterError as error:
             if error.code not in {"NotInstalled", "Forbidden"}:
                 raise
-            warn(str(error))
+            warn(get_text(error))
         yield installation
 
 
@@ -41,4 +42,4 @@ def warn_if_not_installed(target: Target) -> None:
             pass
     except ClusterError as error:
         if error.code == "NotInstalled":
-            warn(str(error))
+            warn(get_text(error))
