@@ -144,7 +144,9 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
         assert (tmp_path / metadata).read_bytes() == archive.read(metadata)
     assert {"sluice/__init__.py", "sluice_serving/runtime.py"} <= set(names)
     templates = (
-        path for unit in ("console", "sdk", "ui") for path in ROOT.glob(f"{unit}/src/**/*.html")
+        path
+        for unit in ("console", "sdk", "ui")
+        for path in ROOT.glob(f"packages/{unit}/src/**/*.html")
     )
     assert {path.as_posix().rpartition("/src/")[2] for path in templates} <= set(names)
     assert [name for name in names if not (tmp_path / name).exists()] == []

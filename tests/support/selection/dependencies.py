@@ -8,7 +8,9 @@ from support.imports import list_imports
 
 _MODULE_IN_TEXT = re.compile(r"""["' ]((?:sluice\w*|support)(?:\.\w+)+|sluice_\w+)\b""")
 """Matches a module in a string, as in `python -m`, a lazy import or a class that MLServer loads."""
-_PATH_IN_TEXT = re.compile(r'ROOT((?: / "[^"]+")+)|"((?:docs|examples|helm|manifests)/[^" ]+)"')
+_PATH_IN_TEXT = re.compile(
+    r'(?:ROOT|parents\[\d\])((?: / "[^"]+")+)|"((?:docs|examples|helm|manifests)/[^" ]+)"'
+)
 """Matches a path in the repository, as tests write it."""
 
 
