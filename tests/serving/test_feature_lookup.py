@@ -20,6 +20,7 @@ from sluice_features.online import open_store, write_values
 from sluice_package.schema import Schema
 from sluice_serving.request_id import DEADLINE_HEADER
 from sluice_serving.runtime import SluiceModel
+from support.eventually import eventually
 from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, LOAN_CONTRACT, loan_model
 from support.models.view_packages import DEBTS, HOUR, debt_package
@@ -211,6 +212,19 @@ def test_a_lookup_ends_at_the_deadline_of_the_gateway(create, silent_url):
 def test_a_model_whose_view_is_not_filled_fails_to_load(create, url):
     message = fail(lambda: load(create(feature_store=url)), 422)
     assert_message(message, "debts", "sluice features fill", mask=VARYING)
+
+
+def test_a_server_that_keeps_running_becomes_ready_after_the_fill(create, url, monkeypatch):
+    monkeypatch.setattr("sluice_serving.runtime.WATCH_SECONDS", 0.01)
+    model = create(feature_store=url, refusal="stay")
+
+    async def load_and_fill():
+        assert not await model.load()
+        fill(url)
+        await asyncio.to_thread(eventually, lambda: model.ready)
+
+    asyncio.run(load_and_fill())
+    assert not model.refused
 
 
 def test_a_server_without_a_store_refuses_the_model(create):

@@ -255,7 +255,8 @@ def submit(server: Server, kind: str, record: Mapping[str, Any]) -> Exchange[Sub
         case {"contradictions": [{"kept": kept, "refused": refused}, *_]}:
             advice = "pass `correct=True` to replace it" if kind == "label" else "use another ID"
             raise InvalidInputError(
-                f"{subject} is {refused!r}, but the ledger already has {kept!r}; {advice}",
+                f"{subject} is {refused!r}, but the ledger already has {kept!r}",
+                hint=advice,
                 code="ConflictingLabels" if kind == "label" else "ConflictingEvents",
             )
         case _:

@@ -303,3 +303,13 @@ def test_a_subject_or_its_column_is_sent_in_a_header(connect, gateway):
     assert (first["x-sluice-subject"], second["x-sluice-subject-column"]) == ("1842", "applicant")
     with pytest.raises(InvalidInputError, match="`subject` has a control character"):
         model.predict(RECORD, subject="ann\n")
+
+
+def test_the_wait_doubles_with_each_retry(model, gateway, monkeypatch):
+    waits = []
+    monkeypatch.setattr("sluice_client.retries.FIRST_WAIT_SECONDS", 0.1)
+    monkeypatch.setattr("random.uniform", max)
+    monkeypatch.setattr("time.sleep", waits.append)
+    gateway.script = [httpx.Response(429)] * 2
+    model.predict(RECORD)
+    assert waits == [0.1, 0.2]

@@ -298,3 +298,12 @@ def test_a_namespace_sees_only_its_own_views_of_a_shared_store(shop, monkeypatch
         assert len(store.list_views()) == 2
     rows = overview.list_view_rows(used, overview.read_copies(team, used))
     assert [row.view.name for row in rows] == [view.spec.name]
+
+
+def test_an_error_page_shows_the_hint_apart_from_the_cause(home, client):
+    home.objects.put(
+        INCIDENT, {"metadata": {"name": "churn-1", "namespace": "default"}, "spec": {}}
+    )
+    page = Html(client.get("/incidents/default/churn-1"))
+    assert "spec.deployment" in page["cause"]
+    assert ("correct" in page["hint"], "correct" in page["cause"]) == (True, False)

@@ -23,7 +23,7 @@ HOSTS = {"client": {"airflow", "prefect"}, "components": {"mlserver"}}
 
 
 def test_no_top_level_folder_is_a_package() -> None:
-    assert list(ROOT.glob("*/__init__.py")) == []
+    assert [*ROOT.glob("*/__init__.py"), *ROOT.glob("packages/*/__init__.py")] == []
 
 
 def test_the_standard_library_wins_over_our_folders_in_the_root() -> None:

@@ -4,11 +4,15 @@ from datetime import timedelta
 
 import numpy as np
 import pytest
+from sluice_core.api.incident import TimelineEntry
 from sluice_core.controller.metadata import RESTORING_ANNOTATION
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.assessment import Assessment
 from sluice_monitor.controller import ControllerSettings, MonitorController
+from sluice_monitor.deployment import Deployment
+from sluice_monitor.incident import Observation, advance
 from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.laptop.home import Home
 from sluice_package.summary import summarize
@@ -369,3 +373,16 @@ def test_drift_stays_an_alarm_where_its_effect_is_unknown(model, unknown):
     model.put_reference(model.reference.model_copy(update={unknown: {}}))
     model.serve(2, spend=2)
     assert model.status.state == "Alarm"
+
+
+def test_an_incident_records_each_retraining_event_once(model):
+    model.serve(4, age=1)
+    (incident,) = model.incidents
+    started = TimelineEntry(at=model.now, reason="TrainingStarted", message="run 1")
+    deployment = Deployment.from_object(model.api.get(MODEL_DEPLOYMENT, "default", NAME))
+    seen = Observation(
+        deployment=deployment, found=Assessment(findings=()), now=model.now, retraining=(started,)
+    )
+    for _ in range(2):
+        incident = incident.model_copy(update={"status": advance(incident, None, seen)})
+    assert incident.status.timeline.count(started) == 1

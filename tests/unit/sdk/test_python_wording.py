@@ -139,3 +139,10 @@ def test_a_check_with_a_warning_is_not_shown_as_passed():
     html = sluice.Run(id="1", name="churn", metrics={}, checks=(check,))._repr_html_()
     assert ">warning<" in html
     assert "passed" not in html
+
+
+def test_a_missing_deployment_is_a_parameter(tmp_path):
+    with pytest.raises(sluice.NotFoundError) as raised:
+        sluice.Client(home=tmp_path, workspace=tmp_path).load_model("chrun")
+    assert raised.value.params == {"deployment": "chrun"}
+    assert str(raised.value).count("models:/chrun/") == 1

@@ -214,12 +214,14 @@ def run(given: argparse.Namespace) -> list[dict[str, Any]]:
     """Measure each workload on both backends."""
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="sluice-baseline-"))
-        archive = ["git", "-C", str(ROOT), "archive", given.baseline, "ledger/src"]
+        archive = ["git", "-C", str(ROOT), "archive", given.baseline, "*ledger/src/*"]
         packed = subprocess.run(archive, check=True, capture_output=True).stdout
         subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
         server = stack.enter_context(postgres(shared_buffers="512MB"))
         versions = {
-            name: stack.enter_context(start_version(root / "ledger" / "src", server, given))
+            name: stack.enter_context(
+                start_version(next(root.glob("**/ledger/src")), server, given)
+            )
             for name, root in (("old", Path(folder)), ("new", ROOT / "packages"))
         }
         return [

@@ -171,10 +171,10 @@ def main() -> int:
     commits, rounds = (10, 1) if given.quick else (given.commits, 7)
     with tempfile.TemporaryDirectory() as folder:
         archive = subprocess.check_output(
-            ("git", "archive", given.baseline, "ledger/src"), cwd=ROOT
+            ("git", "archive", given.baseline, "*ledger/src/*"), cwd=ROOT
         )
         subprocess.run(("tar", "-x", "-C", folder), input=archive, check=True)
-        sources = Path(folder, "ledger", "src"), ROOT / "packages" / "ledger" / "src"
+        sources = next(Path(folder).glob("**/ledger/src")), ROOT / "packages" / "ledger" / "src"
         ratios = {name: measure(sources, name, commits, rounds) for name in WORKLOADS}
     return report(ratios, is_quick=given.quick)
 

@@ -72,7 +72,9 @@ def find_target(profile: TableProfile, name: str | None) -> ColumnProfile:
         inner = [column for column in columns if column.endswith(f".{name.strip()}")]
         near = inner or get_close_matches(name, columns, n=1)
         hint = f"did you mean {near[0]!r}?" if near else f"the columns are {', '.join(columns)}"
-        raise TargetError(f"the target column {name!r} was not found; {hint}", code="UnknownColumn")
+        raise TargetError(
+            f"the target column {name!r} was not found", hint=hint, code="UnknownColumn"
+        )
     return columns[name.strip()]
 
 

@@ -40,8 +40,9 @@ def check_local_times(
             continue
         if zone is None or offsets[name].nunique() > 1:  # noqa: PD101 - the count is clearer
             raise ModelImportError(
-                f"not imported: the predictions depend on the time zone of {name!r}, and its UTC "
-                f"offsets do not show whether the model expects UTC or local time; {_REMEDY}",
+                f"not imported: the predictions depend on the time zone of {name!r}, and its UTC"
+                " offsets do not show whether the model expects UTC or local time",
+                hint=_REMEDY,
                 code="AmbiguousTimeZone",
             )
         yield (

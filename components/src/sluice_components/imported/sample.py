@@ -297,7 +297,8 @@ class SampleTable:
             near = get_close_matches(name, self._seen, n=1)
             hint = f"did you mean {near[0]!r}?" if near else "check its name"
             raise SourceError(
-                f"{self._request.data.title}: there is no column {name!r}; {hint}",
+                f"{self._request.data.title}: there is no column {name!r}",
+                hint=hint,
                 code="UnknownColumn",
             )
         return found

@@ -439,8 +439,8 @@ def _is_cursor(field: _Field) -> bool:
 
 def _report_total(name: str, received: str, field: _Field) -> SourceError:
     return SourceError(
-        f"{name}: received {received}, but `{field.place}` reports {field.number:,}; "
-        f"{_advise(field, None)}",
+        f"{name}: received {received}, but `{field.place}` reports {field.number:,}",
+        hint=_advise(field, None),
         code="MissingPagination",
     )
 

@@ -133,8 +133,9 @@ class SparkSession:
             if not re.search("PATH_NOT_FOUND|UNABLE_TO_INFER_SCHEMA", str(error)):
                 raise
             raise SparkError(
-                f"{folder.parents[1]}: the Connect server {self.address} cannot read "
-                f"Sluice's files in this staging folder; {ADVICE}",
+                f"{folder.parents[1]}: the Connect server {self.address} cannot read Sluice's"
+                " files in this staging folder",
+                hint=ADVICE,
                 code="SparkStagingNotShared",
             ) from error
 

@@ -32,7 +32,8 @@ def create_staging(settings: SparkSettings) -> Path:
         folder = Path(mkdtemp(prefix=_PREFIX, dir=root))
     except OSError as error:
         raise SparkError(
-            f"{root}: cannot write to the staging folder ({error.strerror}); {ADVICE}",
+            f"{root}: cannot write to the staging folder ({error.strerror})",
+            hint=ADVICE,
             code="SparkStagingUnusable",
         ) from error
     for other in root.glob(f"{_PREFIX}*"):

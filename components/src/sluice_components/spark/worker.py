@@ -82,8 +82,9 @@ def _read_job(job: Path) -> bytes:
         return job.read_bytes()
     except OSError as error:
         raise SparkError(
-            f"{job.parents[2]}: the Spark worker {socket.gethostname()} (user ID {os.getuid()}) "
-            f"cannot read Sluice's files in this staging folder ({error.strerror}); {ADVICE}",
+            f"{job.parents[2]}: the Spark worker {socket.gethostname()} (user ID {os.getuid()})"
+            f" cannot read Sluice's files in this staging folder ({error.strerror})",
+            hint=ADVICE,
             code="SparkStagingNotShared",
         ) from error
 

@@ -158,7 +158,7 @@ def _forbidden(response: ErrorResponse) -> ClusterError:
     if " cannot " not in message:
         return ForbiddenError(f"{response.request}: {message}", code="AdmissionDenied")
     remedy = response.role if _SERVICE_ACCOUNT in message else USER_REMEDY
-    return ForbiddenError(f"{response.request}: {message}; {remedy}", code="Forbidden")
+    return ForbiddenError(f"{response.request}: {message}", hint=remedy, code="Forbidden")
 
 
 def _invalid(response: ErrorResponse) -> ClusterError:

@@ -434,7 +434,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
             cause = str(error) or type(error).__name__
             advice = _UNTRUSTED if _DISTRUST in cause else _UNREACHED
             raise StoreError(
-                f"{self._url}{path}{self._via}: request failed: {cause}; {advice}",
+                f"{self._url}{path}{self._via}: request failed: {cause}",
+                hint=advice,
                 code="ConnectionFailed",
             ) from error
 
@@ -442,7 +443,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         token = self._token()
         if not (token.isascii() and token.isprintable()):
             raise LedgerError(
-                f"the ledger token contains invalid characters; {_TOKEN_ADVICE}",
+                "the ledger token contains invalid characters",
+                hint=_TOKEN_ADVICE,
                 code="MalformedToken",
             )
         return {"authorization": f"Bearer {token}"} if token else {}

@@ -154,8 +154,8 @@ def _prepare(request: TrainingRequest, workspace: Path, target: Target) -> Prepa
         # Line numbers only help if they are those of the user's file.
         is_changed = changes or request.params
         place = rf"{data.name}\1" if isinstance(data, Path) and not is_changed else ""
-        message = re.sub(rf"(?m)^{PROJECT_FILE}(:\d+:\d+: )", place, str(error))
-        raise ProjectError(message, code=error.code) from None
+        message = re.sub(rf"(?m)^{PROJECT_FILE}(:\d+:\d+: )", place, error.problem)
+        raise ProjectError(message, hint=error.hint, code=error.code) from None
 
 
 def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> Verification:

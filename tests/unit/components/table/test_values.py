@@ -14,6 +14,7 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
 from sluice_components.table.read import read_table
+from sluice_components.table.records import build_column
 from sluice_components.table.stream import iter_pieces
 from sluice_package.schema import ColumnType
 from support.messages import raises
@@ -104,3 +105,8 @@ def test_lines_that_excel_has_quoted_are_named_as_the_cause(tmp_path, text, sepa
 def test_a_single_quoted_column_may_contain_separators(tmp_path):
     (tmp_path / "a.csv").write_text('"tags"\n"a;b"\n"c;d"\n')
     assert profile_table([TableFile.from_path(tmp_path / "a.csv")], TableFormat()).rows == 2
+
+
+@pytest.mark.parametrize(("text", "number"), [("19.99", 19.99), ("9007199254740993", 2**53 + 1)])
+def test_a_decimal_in_a_record_keeps_its_value(text, number):
+    assert build_column([Decimal(text)]).to_pylist() == [number]

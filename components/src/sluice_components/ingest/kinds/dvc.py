@@ -100,7 +100,8 @@ def _resolve_remote(repo: str, revision: str, source: Source) -> str:
 
 def _refuse_revision(source: Source, revision: str, remedy: str) -> SourceError:
     return SourceError(
-        f"{source.title}: the Git repository has no revision {revision!r}; {remedy}",
+        f"{source.title}: the Git repository has no revision {revision!r}",
+        hint=remedy,
         code="UnknownTableVersion",
     )
 

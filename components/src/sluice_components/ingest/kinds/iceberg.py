@@ -314,7 +314,8 @@ class _SnapshotReader:
         else:
             return
         raise SourceError(
-            f"{self._title}: the table has {what}, which are not supported; {remedy}",
+            f"{self._title}: the table has {what}, which are not supported",
+            hint=remedy,
             code="UnsupportedTableFeature",
         )
 

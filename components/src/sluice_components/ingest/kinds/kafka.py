@@ -199,7 +199,7 @@ class _Scan:
             table, skipped = self._builder.build(messages)
             if skipped and self._source.bad_records != "skip":
                 remedy = _REMEDIES.get(skipped[0].code, _SKIP)
-                raise SourceError(f"{self._locate(skipped[0])}; {remedy}", code=skipped[0].code)
+                raise SourceError(f"{self._locate(skipped[0])}", hint=remedy, code=skipped[0].code)
             for one in skipped:
                 self._skipped[one.code] += 1
                 self._first_skipped.setdefault(one.code, one)

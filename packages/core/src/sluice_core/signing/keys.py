@@ -172,6 +172,7 @@ def _choose_algorithm(curve: str) -> "ec.ECDSA":
 
 def _build_unsupported_error(where: str) -> SigningError:
     return SigningError(
-        f"{where}: only ECDSA keys on P-256, P-384 or P-521 are supported; {_REMEDY}",
+        f"{where}: only ECDSA keys on P-256, P-384 or P-521 are supported",
+        hint=_REMEDY,
         code="UnsupportedKey",
     )

@@ -59,6 +59,8 @@ class Report(StatusModel):
     state: TrainingState = TrainingState.RUNNING
     message: Text = ""
     model: Line = ""
+    rows: Line = ""
+    """The row counts of the model, for messages."""
     fingerprints: Fingerprints | None = None
 
     @property

@@ -161,9 +161,9 @@ class Retrainer:
     def _record(self, run: Run, report: Report, now: datetime) -> Run:
         if not report.has_ended:
             return update_status(self._api, run, message=report.message)
-        changes = dict(report)
+        changes = {name: value for name, value in report if name != "rows"}
         if report.model and report.model == run.status.stable:
-            rows = report.message.partition(report.model)[2]
+            rows = f" ({report.rows})" if report.rows else ""
             message = f"training reproduced {report.model}, which is already the stable model{rows}"
             changes.update(state=TrainingState.UNCHANGED, message=message)
         run = update_status(self._api, run, finished_at=now, **changes)

@@ -183,7 +183,7 @@ class _Training:
             tag_version(self._find_registry(), name, version, tags)
         rows = read_row_counts(self._find_registry(), name, version)
         message = f"registered {model}" + (f" ({rows})" if rows else "")
-        return Report(state=TrainingState.SUCCEEDED, message=message, model=model)
+        return Report(state=TrainingState.SUCCEEDED, message=message, model=model, rows=rows)
 
     def _find_registry(self) -> str:
         from sluice_pipelines.workspace import Workspace  # noqa: PLC0415

@@ -158,7 +158,7 @@ class Bucket:
                     f"if the store has a private CA, set {self._variables}_CA_BUNDLE to its file"
                 )
             raise BackupError(
-                f"{where}: {error}; {advice}", code="ObjectStoreUnavailable"
+                f"{where}: {error}", hint=advice, code="ObjectStoreUnavailable"
             ) from error
 
     def _list_pages(self, **parameters: str) -> Iterator[Any]:

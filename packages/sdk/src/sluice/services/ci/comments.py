@@ -86,7 +86,7 @@ def find_thread(environment: Mapping[str, str]) -> Thread:
     def read(name: str, remedy: str) -> str:
         if value := environment.get(name, "").strip():
             return value
-        raise SpecError(f"{name} is not set; {remedy}", code="MissingVariable")
+        raise SpecError(f"{name} is not set", hint=remedy, code="MissingVariable")
 
     where = "run this command in a job of a GitHub pull request or a GitLab merge request"
     if environment.get("GITLAB_CI"):
@@ -145,6 +145,7 @@ def _read(response: httpx.Response, thread: Thread) -> Any:
     remedy = thread.remedy if response.is_client_error else "run the job again"
     raise ExternalError(
         f"cannot post the report: {request.method} {request.url.path} returned"
-        f" {response.status_code}; {remedy}",
+        f" {response.status_code}",
+        hint=remedy,
         code="CommentFailed",
     )

@@ -38,7 +38,8 @@ def get_features(
         stored = _list_filled(store)
         if view and view not in (names := {status.spec.name for status in stored}):
             raise NotFoundError(
-                f"the online store has no view {view!r}; {suggest_names(view, names)}",
+                f"the online store has no view {view!r}",
+                hint=suggest_names(view, names),
                 code="ViewNotFound",
             )
         stored = [status for status in stored if view in {"", status.spec.name}]

@@ -124,7 +124,7 @@ def select_views(found: Inventory, names: Sequence[str]) -> list[OnlineView]:
     for name in names:
         if name not in known and not any(gap.is_required for gap in found.gaps):
             raise NotFoundError(
-                f"there is no view {name!r}; {suggest_names(name, known)}", code="ViewNotFound"
+                f"there is no view {name!r}", hint=suggest_names(name, known), code="ViewNotFound"
             )
     return [view for view in found.views if not names or view.spec.name in names]
 

@@ -269,7 +269,8 @@ def _require_columns(
     )
     raise LedgerError(
         f"{file.name}: the header has no column {', '.join(missing)} (found"
-        f" {', '.join(found)[:80]!r}); {advice}",
+        f" {', '.join(found)[:80]!r})",
+        hint=advice,
         code="MissingColumn",
     )
 

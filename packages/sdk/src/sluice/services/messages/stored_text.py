@@ -1,7 +1,7 @@
 """Finds the commands and options in a text that was stored without its parts.
 
-Statuses, step reports and logs hold plain strings. Their formats are released, and another version
-of Sluice may have written them. All other messages are created as a `Text`, and are not parsed.
+Statuses, responses, step reports and logs hold plain strings. Their formats are released, and
+another version of Sluice may have written them. Other messages are not parsed.
 """
 
 import re

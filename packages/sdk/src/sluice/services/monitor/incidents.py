@@ -295,7 +295,7 @@ def _find_incident(place: Rollouts, name: str) -> Object:
     if body is None:
         known = list_objects(place, INCIDENT)
         raise SpecError(
-            f"{name}: no such incident; {suggest_names(name, known)}", code="IncidentNotFound"
+            f"{name}: no such incident", hint=suggest_names(name, known), code="IncidentNotFound"
         )
     return body
 

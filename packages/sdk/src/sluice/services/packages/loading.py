@@ -47,8 +47,9 @@ def open_package(settings: ModelSettings) -> Iterator[tuple[str, ModelPackage]]:
     except SpecError as error:
         if error.code != "DeploymentNotFound":
             raise
-        advice = f"for a registered model, pass models:/{settings.model}/NUMBER"
-        raise SpecError(Text("{} ({})", error, advice), code=error.code) from None
+        raise error.with_hint(
+            f"for a registered model, pass models:/{settings.model}/NUMBER"
+        ) from None
     with ExitStack() as downloads:
         with open_locations(settings, _build_job(choice, Path())) as locations:
             found, package = downloads.enter_context(open_model(choice, locations.tracking_uri))

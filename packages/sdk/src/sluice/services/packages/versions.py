@@ -37,7 +37,8 @@ def list_versions(registry: Registry, name: str) -> list[ListedVersion]:
     models = {one.name: one.aliases for one in _read_pages(client.search_registered_models)}
     if name and name not in models:
         raise NotFoundError(
-            f"{name}: no such model in {registry.place}; {suggest_names(name, models)}",
+            f"{name}: no such model in {registry.place}",
+            hint=suggest_names(name, models),
             code="ModelNotFound",
         )
     chosen = f"name={name!r}" if name else None

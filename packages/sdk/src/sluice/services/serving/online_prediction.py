@@ -25,10 +25,17 @@ from sluice_components.table.format import MISSING_WORDS
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import ColumnType
 
-from sluice.errors import AccessError, InvalidInputError, SluiceError, UnavailableError
+from sluice.errors import (
+    AccessError,
+    InvalidInputError,
+    NotFoundError,
+    SluiceError,
+    UnavailableError,
+)
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
+from sluice.services.messages.stored_text import parse_stored
 from sluice.services.serving.served_model import find_problems, open_predictor
 
 THREADS: Final = 4
@@ -94,6 +101,8 @@ def predict_rows(
         except AccessError as error:
             advice = "pass `token`, or set SLUICE_TOKEN"
             raise AccessError(f"{error} ({advice})", code=error.code) from None
+        except (NotFoundError, UnavailableError) as error:
+            raise _quote_server(error) from None
 
         def predict(row: int) -> Prediction:
             try:
@@ -105,8 +114,7 @@ def predict_rows(
                     probabilities=options.probabilities,
                 )
             except SluiceError as error:
-                cause = str(error).replace(": row 0: ", ": ")
-                raise type(error)(f"row {frame.index[row]}: {cause}", code=error.code) from None
+                raise _quote_server(error, f"row {frame.index[row]}: ") from None
 
         pool = ThreadPoolExecutor(THREADS, "sluice-predict")
         try:
@@ -168,8 +176,8 @@ def _build_records(
         similar = (found for name in missing for found in get_close_matches(name, others, n=1))
         advice = f"rename {misspelt}" if (misspelt := ", ".join(map(repr, similar))) else "add it"
         raise InvalidInputError(
-            f"the table has no column {', '.join(map(repr, missing))}, which the model needs;"
-            f" {advice}",
+            f"the table has no column {', '.join(map(repr, missing))}, which the model needs",
+            hint=advice,
             code="MissingField",
         )
     columns = {
@@ -251,3 +259,9 @@ def _flatten(one: Prediction) -> dict[str, Any]:
         "revision": one.revision,
         "request_id": None if one.fallback else one.request_id,
     }
+
+
+def _quote_server(error: SluiceError, prefix: str = "") -> SluiceError:
+    """Return a server's error with its advice. Each request has one row, which it calls row 0."""
+    problem = parse_stored(error.problem.replace(": row 0: ", ": "))
+    return type(error)(prefix + problem, hint=error.hint, code=error.code)

@@ -39,7 +39,8 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
     if not is_table(table):
         raise InvalidInputError(
             f"`{argument}` must be a pandas or Polars DataFrame or an Arrow table, not"
-            f" {type(table).__name__}; {_advise_conversion(table)}",
+            f" {type(table).__name__}",
+            hint=_advise_conversion(table),
             code="NotATable",
         )
     frame = table if isinstance(table, pd.DataFrame) else _read_arrow(table, argument)
