@@ -125,6 +125,8 @@ def test_a_shared_login_sees_the_same_user_and_objects(installation):
         assert list(map(name_of, access.list_objects(MODEL_DEPLOYMENT))) == ["churn"]
         assert not access.find_denial(VIEW_DEPLOYMENTS, namespace, "churn")
         assert access.list_denied(MODEL_DEPLOYMENT) == []
+        readable = access.list_readable(MODEL_DEPLOYMENT, namespace, problems := [])
+        assert (readable, problems) == (installation.list_deployments(), [])
 
 
 def test_pending_events_belong_to_the_namespace_of_the_rollouts(installation):

@@ -349,14 +349,11 @@ class Models(ClientBase):
             yield registry
 
     def _build_version(self, found: "RegisteredVersion", *, is_own: bool = True) -> ModelVersion:
-        is_cluster = self._target.is_cluster
-        return ModelVersion(
-            name=found.name,
-            version=int(found.version),
-            digest=found.digest,
-            workspace=self._workspace if is_own and not is_cluster else None,
-            cluster=self._target if is_cluster else None,
-        )
+        from sluice.services.installation.choice import choose_installation
+
+        version = ModelVersion(name=found.name, version=int(found.version), digest=found.digest)
+        workspace = self._workspace if is_own else None
+        return choose_installation(self._target).locate_version(version, workspace)
 
 
 def load_model(

@@ -64,11 +64,9 @@ class TrainingPipeline:
     @public
     def upload(self) -> list[str]:
         """Upload the project's local sources to the object store, and return their URIs."""
-        from sluice.services.training.installation import upload_to_installation
-        from sluice.services.training.remote import upload_sources
+        from sluice.services.training.installation import upload_project
 
-        upload = upload_to_installation if self._options.target.is_cluster else upload_sources
-        return upload(self._options)
+        return upload_project(self._options)
 
     @public
     def schedule(self, cron: str) -> Schedule:

@@ -73,12 +73,9 @@ def read_run(target: Target, workspace: Path, named: str) -> Run:
             return run
         with registry.open_package(f"models:/{found.model}/{found.version}") as package:
             model = ModelVersion(
-                name=found.model,
-                version=int(found.version),
-                digest=package.digest,
-                workspace=registry.workspace,
-                cluster=target if target.is_cluster else None,
+                name=found.model, version=int(found.version), digest=package.digest
             )
+            model = choose_installation(target).locate_version(model, registry.workspace)
             return add_evaluation(replace(run, _model=model), package)
 
 

@@ -67,13 +67,12 @@ def upload_raw_data(
     the store and its credentials are read from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and
     AWS_SECRET_ACCESS_KEY.
     """
-    from sluice.services.training.installation import upload_to_installation
-    from sluice.services.training.remote import PipelineOptions, upload_sources
+    from sluice.services.training.installation import upload_project
+    from sluice.services.training.remote import PipelineOptions
 
     from sluice_cli.output import print_line
 
-    upload = upload_to_installation if target.is_cluster else upload_sources
-    for uri in upload(PipelineOptions(file=file, settings=settings, target=target)):
+    for uri in upload_project(PipelineOptions(file=file, settings=settings, target=target)):
         print_line(f"uploaded {uri}")
 
 

@@ -20,6 +20,7 @@ from sluice_ledger.server.auth import generate_token
 from sluice_ledger.sqlite.store import SqliteLedger
 
 from sluice.services.audit_log.access import open_audit_log
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.local.checkpoints import list_checkpoint_files
 from sluice.services.installation.target import Target
 
@@ -41,11 +42,12 @@ def make_checkpoint(target: Target, url: str | None, to: Path | None) -> SignedC
     Raises:
         LedgerError: The log is empty, there is no usable key, or a copy cannot be written.
     """
+    home = None if url else choose_installation(target).locate_file()
     with open_audit_log(target, url) as ledger:
         if isinstance(ledger, HttpLedger):
             checkpoint = ledger.request_checkpoint()
-        elif isinstance(ledger, SqliteLedger) and not (url or target.is_cluster):
-            checkpoint = _build_checkpointer(target.home, ledger).make_checkpoint()
+        elif isinstance(ledger, SqliteLedger) and home:
+            checkpoint = _build_checkpointer(home, ledger).make_checkpoint()
         else:
             raise LedgerError(
                 "a database does not have the key that signs checkpoints",

@@ -18,6 +18,7 @@ from sluice_operator.laptop.home import Home
 
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.redaction import hide_subjects
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.messages.text import format_count
 
@@ -29,8 +30,8 @@ _SUBJECTS = re.compile(rb'subjects?":(%b|\[[^]]*)' % _TEXT.pattern)
 @contextmanager
 def open_erasure_ledger(erasure: Erasure) -> Iterator[Ledger | None]:
     """Open the ledger. A local one is created, because it holds the list, except in a dry run."""
-    file = erasure.target.home / "ledger.db"
-    if erasure.target.is_cluster:
+    file = choose_installation(erasure.target).locate_file("ledger.db")
+    if file is None:
         with open_named_ledger(erasure.target, None, "erase") as ledger:
             yield ledger
     elif erasure.dry_run and not file.exists():
@@ -52,8 +53,8 @@ def erase_spools(erasure: Erasure) -> Removal | None:
 
     Only the ledger can find the labels and review rows that belong to a waiting prediction.
     """
-    folder = erasure.target.home / "spool"
-    if erasure.target.is_cluster or not folder.is_dir():
+    folder = choose_installation(erasure.target).locate_file("spool")
+    if folder is None or not folder.is_dir():
         return None
     spool, problem = Spool(folder), ""
     notes: tuple[str, ...] = ()

@@ -1,7 +1,6 @@
 """Finds and updates the copy of the erasure list that is kept apart from the ledger."""
 
 import os
-from pathlib import Path
 from typing import Final
 
 from sluice_ledger.erasure_files import (
@@ -13,6 +12,7 @@ from sluice.services.backup.erasure_copy import FOLDER, ListCopy
 from sluice.services.backup.repository import FolderRepository, open_repository
 from sluice.services.erasure.ledger import open_erasure_ledger
 from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.installation.choice import choose_installation
 
 _NO_COPY: Final = (
     "only the ledger has it until the next backup, so a restore before then would undo this"
@@ -24,9 +24,9 @@ def find_copy(erasure: Erasure) -> ListCopy | None:
     """Return the configured copy, or the default one of local mode."""
     if location := erasure.list_location or os.environ.get(LIST_VARIABLE):
         return ListCopy(open_repository(location), f"{location.rstrip('/')}/{FOLDER}")
-    if erasure.target.is_cluster:
+    if (file := choose_installation(erasure.target).locate_file("ledger.db")) is None:
         return None
-    folder = find_local_list(Path(erasure.target.home, "ledger.db"))
+    folder = find_local_list(file)
     return ListCopy(FolderRepository(folder.parent), str(folder), folder.name)
 
 

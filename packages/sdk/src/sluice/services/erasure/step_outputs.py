@@ -19,6 +19,7 @@ from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.subject_search import SubjectSearch
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.registry import provide_store
 
 LAUNCHER: Final = "kfp-launcher"
@@ -65,8 +66,8 @@ def erase_workspace(erasure: Erasure) -> Removal | None:
     place = Workspace(root=erasure.workspace.absolute())
     if not place.root.is_dir():
         return None
-    if not (erasure.dry_run or erasure.target.is_cluster):
-        record_home(place.root, erasure.target.home)
+    if not erasure.dry_run and (home := choose_installation(erasure.target).locate_file()):
+        record_home(place.root, home)
     search = SubjectSearch(erasure.subjects)
     with lock_workspace(place.root):
         runs = _list_folders(str(place.outputs), RUN_FOLDER)

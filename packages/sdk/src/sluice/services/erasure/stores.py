@@ -4,13 +4,11 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
-from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.home import Home
-
 from sluice.services.erasure.ledger import erase_ledger, erase_spools
 from sluice.services.erasure.list_copy import copy_list
 from sluice.services.erasure.online_store import erase_online_store
 from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 
@@ -58,10 +56,7 @@ def list_unreached(erasure: Erasure) -> Iterator[str]:
     yield "backups and other copies of the stores, until you delete them"
     if topics := _list_topics(erasure.target):
         yield f"the Kafka topics {', '.join(topics)}, until their retention ends"
-    if erasure.target.is_cluster:
-        yield "PostgreSQL's deleted rows until it vacuums them, and its WAL archives"
-        yield "the spools of model servers, until the ledger receives and discards their records"
-        yield "archived logs of Kubeflow's steps, and runs that set a pipeline root of their own"
+    yield from choose_installation(erasure.target).list_unerasable()
     if not erasure.subjects:
         yield "step outputs that were restored too, until you erase their subjects by name"
     yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
@@ -73,12 +68,6 @@ def _list_topics(target: Target) -> list[str]:
     """Return the topics of all deployments, or none if the user cannot read these."""
     bodies = []
     with suppress(*KNOWN_ERRORS):
-        if target.is_cluster:
-            from sluice.services.installation.cluster_services import log_in  # noqa: PLC0415 - slow to import
-
-            api, namespace, _ = log_in(target)
-            bodies = list(api.list(MODEL_DEPLOYMENT, namespace))
-        elif (target.home / "objects").is_dir():
-            bodies = list(Home(root=target.home).objects.list(MODEL_DEPLOYMENT))
+        bodies = choose_installation(target).list_deployments()
     streams = [(one.get("spec") or {}).get("stream") or {} for one in bodies]
     return sorted({one[role] for one in streams for role in _TOPICS if one.get(role)})

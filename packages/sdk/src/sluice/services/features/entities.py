@@ -15,6 +15,7 @@ from sluice.services.features.arguments import parse_moment
 from sluice.services.features.expiry import warn_if_expired
 from sluice.services.features.results import FeatureValues, describe_view
 from sluice.services.features.store_access import open_target_store
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.monitor.objects import suggest_names
@@ -135,7 +136,7 @@ def _read(
 
 def _erase_logged_rows(target: Target, values: Iterable[Any]) -> None:
     """Delete the entity's rows from the local ledger. A cluster's requires its own token."""
-    if not target.is_cluster and (file := target.home / "ledger.db").exists():
+    if (file := choose_installation(target).locate_file("ledger.db")) and file.exists():
         from sluice_ledger.sqlite.store import SqliteLedger  # noqa: PLC0415 - slow to import
 
         with SqliteLedger(file) as ledger:

@@ -12,6 +12,7 @@ from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.url import sqlite_url
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target
 
@@ -25,8 +26,8 @@ def read_target_erasures(target: Target, store: OnlineStore | None) -> ErasureLi
         ComponentError: The list cannot be read.
     """
     read_default = partial(read_default_erasures, store) if store else load_erasures
-    if not target.is_cluster:
-        own = load_erasures(url=sqlite_url(target.home / "ledger.db"))
+    if file := choose_installation(target).locate_file("ledger.db"):
+        own = load_erasures(url=sqlite_url(file))
         return own | read_default()
     if url := os.environ.get(LEDGER_URL):
         return load_erasures(url=url)

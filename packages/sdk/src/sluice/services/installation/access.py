@@ -45,7 +45,7 @@ class Access(ABC):
     """What one user may do. It remembers the API server's responses, so use it for one request."""
 
     def __init__(self, target: Target) -> None:
-        self._target = target
+        self.target = target
         self._kept, self._is_refresh = KeptLists(), False
 
     def share_lists(self, kept: KeptLists, *, is_refresh: bool) -> None:
@@ -55,7 +55,7 @@ class Access(ABC):
     @property
     def is_cluster(self) -> bool:
         """Whether the installation is a cluster."""
-        return self._target.is_cluster
+        return self.target.is_cluster
 
     @cached_property
     @abstractmethod
@@ -94,6 +94,10 @@ class Access(ABC):
 
         `list_objects` omits these, and the two methods share their requests.
         """
+
+    @abstractmethod
+    def list_readable(self, kind: Kind, namespace: str, problems: list[str]) -> list[Object]:
+        """Like `list_objects`, but add a problem for each corrupt file, and block no writer."""
 
     @abstractmethod
     def _has_right(self, right: Right, namespace: str, name: str) -> bool: ...

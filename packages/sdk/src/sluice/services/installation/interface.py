@@ -16,6 +16,7 @@ from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import Object
 from sluice_operator.controller.rollouts import Rollouts
 
+from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
 
@@ -231,3 +232,23 @@ class Installation(ABC):
     @abstractmethod
     def format_retention_change(self, days: int) -> str:
         """Return the command that sets the ledger's retention period, for a message."""
+
+    @abstractmethod
+    def locate_file(self, name: str = "") -> Path | None:
+        """Return a path in the state directory, which may not exist. A cluster has none."""
+
+    @abstractmethod
+    def locate_recording_ledger(self) -> str:
+        """Return the URL at which a batch records, or "" if a port must be forwarded first."""
+
+    @abstractmethod
+    def locate_version(self, version: ModelVersion, workspace: Path | None) -> ModelVersion:
+        """Return a version of the registry, with the place where later calls find it."""
+
+    @abstractmethod
+    def list_deployments(self) -> list[Object]:
+        """Return the stored deployments, without creating or migrating a state directory."""
+
+    @abstractmethod
+    def list_unerasable(self) -> tuple[str, ...]:
+        """Return the places of this kind of installation that an erasure does not reach."""

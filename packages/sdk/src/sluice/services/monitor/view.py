@@ -179,10 +179,9 @@ def _explain_age(target: Target, deployment: Object, status: MonitorStatus, now:
     """Return why the findings are outdated, or an empty string if they are current."""
     if is_down(target):
         return "Sluice is not running, so monitoring has stopped"
-    if not target.is_cluster and shutil.disk_usage(target.home).free < FULL_BYTES:
-        return (
-            f"the disk of {target.home} is full, so findings are not written until space is freed"
-        )
+    home = choose_installation(target).locate_file()
+    if home and shutil.disk_usage(home).free < FULL_BYTES:
+        return f"the disk of {home} is full, so findings are not written until space is freed"
     if status.checked_at is None or now - status.checked_at > MAX_AGE:
         return "the monitor has stopped checking this deployment"
     if status.checked_at - now > MAX_AGE:

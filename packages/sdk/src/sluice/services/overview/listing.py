@@ -1,7 +1,7 @@
 """Reads all deployments and incidents that a user can see, and summarizes each in one row."""
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from sluice_core.api.incident import Incident, IncidentState
@@ -9,14 +9,11 @@ from sluice_core.api.metric import GateRole
 from sluice_core.errors import DamagedError
 from sluice_core.phase import Phase
 from sluice_core.types import Verdict
-from sluice_kube.errors import SluiceError, UnavailableError
-from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_kube.errors import SluiceError
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
 from sluice.services.installation.access import Access
-from sluice.services.installation.home import open_home
-from sluice.services.installation.local.control import is_running
-from sluice.services.installation.target import Target
+from sluice.services.installation.choice import choose_installation
 from sluice.services.messages.error_messages import format_message
 from sluice.services.monitor.incidents import LIST_INCIDENTS
 from sluice.services.monitor.objects import parse_object
@@ -78,13 +75,8 @@ class Overview:
 
 def read_overview(access: Access, namespace: str = "") -> Overview:
     """Read one namespace, or all that the user can see."""
-    local = None if access.is_cluster else access.select(namespace or NAMESPACE)
-    overview = Overview(is_running=local is None or is_running(local.home))
-
-    def list_objects(kind: Kind) -> list[Object]:
-        if local is None:
-            return access.list_objects(kind, namespace)
-        return list(_read_files(local, kind, overview.problems))
+    overview = Overview(is_running=choose_installation(access.target).is_running())
+    list_objects = partial(access.list_readable, namespace=namespace, problems=overview.problems)
 
     for body in list_objects(MODEL_DEPLOYMENT):
         _add_deployment(overview, body)
@@ -99,17 +91,6 @@ def read_overview(access: Access, namespace: str = "") -> Overview:
     overview.rows.sort(key=lambda row: (row.namespace, row.name))
     overview.findings.sort(key=lambda one: (one.topic, -one.since.timestamp() if one.since else 0))
     return overview
-
-
-def _read_files(target: Target, kind: Kind, problems: list[str]) -> Iterator[Object]:
-    """Yield the local objects. Unlike a listing, report bad files, and do not block writers."""
-    objects = open_home(target.home).objects
-    for key in objects.keys(kind, NAMESPACE):
-        try:
-            if body := objects.get(kind, *key):
-                yield body
-        except (DamagedError, UnavailableError) as error:
-            problems.append(str(error))
 
 
 def _add_deployment(overview: Overview, body: Object) -> None:

@@ -1,19 +1,18 @@
 """Runs a batch prediction on this machine."""
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from sluice_base.environment import STORE_LOCK
 from sluice_base.text import Text, get_text
-from sluice_components.predict.job import LEDGER_URL, BatchJob, Locations, ModelChoice
+from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
 from sluice_components.predict.stage import predict
 from sluice_core.api.monitor import Monitor
 from sluice_core.errors import SpecError
-from sluice_operator.laptop.home import Home
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_url import require_ledger_file
 from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry import find_user_registry
@@ -117,6 +116,4 @@ def _find_ledger(named: str, place: Target) -> str:
     if named:
         require_ledger_file(named, Text("{--ledger}"))
         return named
-    if place.is_cluster:
-        return os.environ.get(LEDGER_URL, "")
-    return Home(root=place.home).ledger_url
+    return choose_installation(place).locate_recording_ledger()

@@ -60,8 +60,10 @@ def resolve_options(options: PipelineOptions, *, kubeflow: bool) -> Iterator[Pip
         yield add_installed_settings(options, installation, kubeflow=kubeflow)
 
 
-def upload_to_installation(options: PipelineOptions) -> list[str]:
-    """Upload a project's local sources to the installation's store, and return their URIs."""
+def upload_project(options: PipelineOptions) -> list[str]:
+    """Upload a project's local sources to the object store, and return their URIs."""
+    if not options.target.is_cluster:
+        return upload_sources(options)
     with connect(options.target) as installation:
         options = add_installed_settings(options, installation)
         if options.load_cluster().settings.base:

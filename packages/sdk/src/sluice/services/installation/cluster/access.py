@@ -56,7 +56,7 @@ class ClusterAccess(Access):
                 " `console.namespaces` in Helm",
                 code="NamespaceNotFound",
             )
-        return replace(self._target, namespace=namespace)
+        return replace(self.target, namespace=namespace)
 
     @override
     def _has_right(self, right: Right, namespace: str, name: str) -> bool:
@@ -69,20 +69,24 @@ class ClusterAccess(Access):
         return [body for one in self._collect(kind, namespace).values() for body in one or ()]
 
     @override
+    def list_readable(self, kind: Kind, namespace: str, problems: list[str]) -> list[Object]:
+        return self.list_objects(kind, namespace)
+
+    @override
     def list_denied(self, kind: Kind, namespace: str = "") -> list[str]:
         lists = self._collect(kind, namespace)
         return [scope for scope, found in lists.items() if found is None]
 
     @cached_property
     def _session(self) -> Session:
-        return self._target.session or open_session(self._target)
+        return self.target.session or open_session(self.target)
 
     @cached_property
     def _own_namespaces(self) -> list[str]:
         return self._session.finder.find(self._session.api, self.user)
 
     def _is_served(self, namespace: str) -> bool:
-        served = self._target.session.namespaces if self._target.session else ()
+        served = self.target.session.namespaces if self.target.session else ()
         return not served or namespace in served
 
     def _may(
@@ -97,8 +101,8 @@ class ClusterAccess(Access):
         """Return the namespaces in which to list a kind, where "" is the whole cluster."""
         if not kind.namespaced:
             return [""]
-        if self._target.namespace or len(self._session.namespaces) == 1:
-            return [self._target.namespace or self._session.namespace]
+        if self.target.namespace or len(self._session.namespaces) == 1:
+            return [self.target.namespace or self._session.namespace]
         return [""] if self._may("list", kind, "") else self._own_namespaces
 
     def _collect(self, kind: Kind, namespace: str) -> dict[str, list[Object] | None]:

@@ -26,6 +26,7 @@ from sluice.services.installation.cluster.objects import ClusterObjects
 from sluice.services.installation.cluster.presence import warn_if_not_installed
 from sluice.services.installation.cluster_services import connect, log_in
 from sluice.services.installation.interface import Installation, Objects
+from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.messages.notices import warn, warn_about_variable
@@ -247,4 +248,31 @@ class ClusterInstallation(Installation):
         return (
             "`helm upgrade` for Sluice with"
             f" `--reuse-values --set ledger.settings.retentionDays={days}`"
+        )
+
+    @override
+    def locate_file(self, name: str = "") -> Path | None:
+        return None
+
+    @override
+    def locate_recording_ledger(self) -> str:
+        from sluice_components.predict.job import LEDGER_URL
+
+        return os.environ.get(LEDGER_URL, "")
+
+    @override
+    def locate_version(self, version: ModelVersion, workspace: Path | None) -> ModelVersion:
+        return replace(version, cluster=self._target)
+
+    @override
+    def list_deployments(self) -> list[Object]:
+        api, namespace, _ = log_in(self._target)
+        return list(api.list(MODEL_DEPLOYMENT, namespace))
+
+    @override
+    def list_unerasable(self) -> tuple[str, ...]:
+        return (
+            "PostgreSQL's deleted rows until it vacuums them, and its WAL archives",
+            "the spools of model servers, until the ledger receives and discards their records",
+            "archived logs of Kubeflow's steps, and runs that set a pipeline root of their own",
         )

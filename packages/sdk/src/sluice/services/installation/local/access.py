@@ -2,8 +2,9 @@
 
 from functools import cached_property
 
-from sluice_core.errors import SpecError
+from sluice_core.errors import DamagedError, SpecError
 from sluice_core.user import find_user
+from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import Kind, Object
 from sluice_operator.laptop.home import NAMESPACE
 from typing_extensions import override
@@ -32,12 +33,22 @@ class LocalAccess(Access):
             raise SpecError(
                 f"local mode has only the namespace {NAMESPACE}", code="NamespaceNotFound"
             )
-        return self._target
+        return self.target
 
     @override
     def list_objects(self, kind: Kind, namespace: str = "") -> list[Object]:
         target = self.select(namespace or NAMESPACE)
         return list(open_home(target.home).objects.list(kind, NAMESPACE))
+
+    @override
+    def list_readable(self, kind: Kind, namespace: str, problems: list[str]) -> list[Object]:
+        objects, found = open_home(self.select(namespace or NAMESPACE).home).objects, []
+        for key in objects.keys(kind, NAMESPACE):
+            try:
+                found.append(objects.get(kind, *key))
+            except (DamagedError, UnavailableError) as error:
+                problems.append(str(error))
+        return [body for body in found if body]
 
     @override
     def list_denied(self, kind: Kind, namespace: str = "") -> list[str]:

@@ -6,6 +6,7 @@ import os
 import shlex
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -16,7 +17,7 @@ from sluice_base.text import Text
 from sluice_core.api.load import Documents
 from sluice_core.types import Action, ActionVerb
 from sluice_core.user import find_user
-from sluice_kube.resources import Object
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 from typing_extensions import override
@@ -26,6 +27,7 @@ from sluice.services.installation.interface import Installation, Objects
 from sluice.services.installation.local import control
 from sluice.services.installation.local.apply import apply_documents, delete_object
 from sluice.services.installation.local.checkpoints import COPY_VARIABLE, list_checkpoint_files
+from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.messages.notices import warn
@@ -231,3 +233,25 @@ class LocalInstallation(Installation):
     @override
     def format_retention_change(self, days: int) -> str:
         return format_hint(self._target, "ledger", "retention", str(days))
+
+    @override
+    def locate_file(self, name: str = "") -> Path | None:
+        return self._target.home / name
+
+    @override
+    def locate_recording_ledger(self) -> str:
+        return Home(root=self._target.home).ledger_url
+
+    @override
+    def locate_version(self, version: ModelVersion, workspace: Path | None) -> ModelVersion:
+        return replace(version, workspace=workspace)
+
+    @override
+    def list_deployments(self) -> list[Object]:
+        if not (self._target.home / "objects").is_dir():
+            return []
+        return list(Home(root=self._target.home).objects.list(MODEL_DEPLOYMENT))
+
+    @override
+    def list_unerasable(self) -> tuple[str, ...]:
+        return ()
