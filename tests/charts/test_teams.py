@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
-from sluice.services.audit_log.checkpoints import load_kept_checkpoints
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_core.controller.settings import read_settings
@@ -185,7 +185,9 @@ def test_a_ledger_keeps_checkpoints_in_its_own_config_map_only(plane, tmp_path):
         (tmp_path / "namespace").write_text("bank")
         with pytest.raises(LedgerError, match="forbidden"):
             copy.keep(made[-1])
-    kept = load_kept_checkpoints(Target(kubeconfig=plane.kubeconfig, namespace="shop"))
+    kept = choose_installation(
+        Target(kubeconfig=plane.kubeconfig, namespace="shop")
+    ).load_checkpoints()
     assert kept == {"ConfigMap sluice-ledger-checkpoints": made[:2]}
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from sluice.services.installation.cluster.installation import ClusterInstallation
 from sluice.services.installation.target import Target
 from sluice.services.policy import label_options
 from sluice_core.api.gate import Labels
@@ -145,7 +146,7 @@ def test_an_invalid_request_is_ignored(start, body):
 @pytest.mark.parametrize("settings", [{}, {"retention_days": 30}])
 def test_a_new_policy_gets_a_warning_only_if_the_period_is_set(start, monkeypatch, settings):
     site, warnings = start(**settings), []
-    monkeypatch.setattr(label_options, "open_named_ledger", lambda *_: site.address.ledger())
+    monkeypatch.setattr(ClusterInstallation, "open_ledger", lambda *_: site.address.ledger())
     monkeypatch.setattr(label_options, "warn", warnings.append)
     label_options.warn_about_retention(Target(namespace="ml"), Labels(maturity=60 * DAY))
     assert ["ledger.settings.retentionDays=90" in one for one in warnings] == [True] * len(settings)

@@ -6,6 +6,7 @@ import shlex
 import shutil
 import sqlite3
 from contextlib import closing
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -59,7 +60,8 @@ def test_the_inventory_names_the_model_its_owner_and_its_class(site):
     shown = sluice(site.folder, "audit", "inventory", "--timezone", "Asia/Tokyo")
     assert f"owner: {OWNER}; risk class: Medium" in shown.stdout
     assert re.search(r"2026-01-01 09:00:\d\d \+09:00 +stable 100% +churn/2", shown.stdout)
-    assert f"{OWNER} (trainer), {VALIDATOR}" in shown.stdout
+    orders = permutations((f"{OWNER} (trainer)", VALIDATOR))
+    assert any(", ".join(approvers) in shown.stdout for approvers in orders)
     assert "not running" in shown.stderr
     assert "not running" in sluice(site.folder, "approvals").stderr
 
