@@ -60,13 +60,11 @@ def check_fillers(
         if (filler := next(changing, None)) is not None:
             found[name] = filler
         elif one.input.categories is None:
-            yield (
-                Text(
-                    "{}: the sample has missing values, but the model's encoder learned none; if"
-                    " you filled them before training, pass {}",
-                    name,
-                    Option("--fill", f"{name}=VALUE"),
-                )
+            yield Text(
+                "{}: the sample has missing values, but the model's encoder learned none; if"
+                " you filled them before training, pass {}",
+                name,
+                Option("--fill", f"{name}=VALUE"),
             )
     if found:
         fills = join_texts(

@@ -70,7 +70,7 @@ def _choose_output(source: SourceModel, rows: Any, wanted: str) -> str:
     if wanted and wanted not in names:
         advice = f"choose one of {format_names(names)}" if names else Text("omit {--answer}")
         raise ModelImportError(
-            Text("the model has no output {!r}; {}", wanted, advice), code="UnknownOutput"
+            f"the model has no output {wanted!r}", hint=advice, code="UnknownOutput"
         )
     return wanted or PREDICT
 

@@ -432,26 +432,22 @@ class SampleTable:
     def _list_doubts(self) -> Iterator[str]:
         shown = {one.column.name for one in self.features if not one.column.personal}
         for doubt in (doubt for doubt in self._profile.doubts if doubt.column in shown):
-            yield (
-                Text(
-                    "{}: {!r} is read as {}; if it is {}, pass {}",
-                    doubt.column,
-                    doubt.cell,
-                    doubt.reading,
-                    doubt.other,
-                    Option("--source", doubt.key.replace(": ", "=", 1)),
-                )
+            yield Text(
+                "{}: {!r} is read as {}; if it is {}, pass {}",
+                doubt.column,
+                doubt.cell,
+                doubt.reading,
+                doubt.other,
+                Option("--source", doubt.key.replace(": ", "=", 1)),
             )
         for one in self.features:
             words = (word for word in self.format.missing if word != one.input.missing_text)
             for word in (word for word in words if word and word in one.learned):
-                yield (
-                    Text(
-                        "{}: the model's category {!r} is read as a missing value in tables; pass"
-                        " {--source missing=[]}",
-                        one.column.name,
-                        word,
-                    )
+                yield Text(
+                    "{}: the model's category {!r} is read as a missing value in tables; pass"
+                    " {--source missing=[]}",
+                    one.column.name,
+                    word,
                 )
 
 

@@ -103,7 +103,7 @@ def _find_in_folder(
     remote = _UPLOAD if store.root == _S3 else "check `path` of the source"
     if not pattern and not tree.is_folder(root):
         advice = remote if store.root else _RELATIVE
-        raise SourceError(Text("{}: no such file; {}", address, advice), code="FileNotFound")
+        raise SourceError(f"{address}: no such file", hint=advice, code="FileNotFound")
     found = tree.select(root, pattern)
     if (log := find_table_log(tree, root, found)) is not None:
         raise SourceError(
@@ -113,7 +113,7 @@ def _find_in_folder(
             code="UnsupportedTableFormat",
         )
     if not found:
-        raise SourceError(Text("{}: no matching files; {}", address, remote), code="FileNotFound")
+        raise SourceError(f"{address}: no matching files", hint=remote, code="FileNotFound")
     if not address.endswith(_UNFINISHED):
         _require_finished(tree, store, root, found)
     partitions = {relative: parse_partition(relative) for relative in sorted(found)}
