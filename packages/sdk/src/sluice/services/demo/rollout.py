@@ -16,7 +16,7 @@ from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.demo.site import Site, locate_logs
 
 POLL_SECONDS = 0.2
-RECORD_SECONDS = 10.0
+RECORD_SECONDS = 60.0
 """How long the record may lag behind the status, which is written first."""
 
 
@@ -77,10 +77,11 @@ def await_record(site: Site, name: str, attempt: int) -> Sequence[ReplayedDecisi
     """
     deadline = time.monotonic() + RECORD_SECONDS
     while True:
+        is_last_try = time.monotonic() > deadline  # on a busy machine, one replay can take longer
         replay = tuple(site.replay(name, attempt))
         if replay and replay[-1].decision.status.phase in IDLE_PHASES:
             return replay
-        if time.monotonic() > deadline:
+        if is_last_try:
             raise ExternalError(
                 f"{name}: attempt {attempt} has finished, but its record is still incomplete after"
                 f" {RECORD_SECONDS:.0f} s",
