@@ -182,16 +182,16 @@ def format_effect(target: Target, verb: ActionVerb, status: Status) -> str:
     if verb not in {ActionVerb.ABORT, ActionVerb.UNDO} or status.stable is None:
         return ""
     stable = _format_revision(status.stable)
-    watch = Text("follow it with {}", format_hint(target, "rollout", "watch", status.deployment))
+    watch = f"follow it with {format_hint(target, 'rollout', 'watch', status.deployment)}"
     if status.phase is Phase.ROLLING_BACK:
-        return Text("traffic is returning to {}; {}", stable, watch)
+        return f"traffic is returning to {stable}; {watch}"
     if status.going_back and status.candidate is not None:
         restored = _format_revision(status.candidate)
         if status.phase is Phase.PROMOTING:
-            return Text("traffic is returning to {}; {}", restored, watch)
-        return Text("{} keeps serving until {} is ready; {}", stable, restored, watch)
+            return f"traffic is returning to {restored}; {watch}"
+        return f"{stable} keeps serving until {restored} is ready; {watch}"
     if status.on_trial:
-        return Text("{} is stable, and another rollout has started; {}", stable, watch)
+        return f"{stable} is stable, and another rollout has started; {watch}"
     return f"all traffic goes to {stable}"
 
 
