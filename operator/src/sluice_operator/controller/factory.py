@@ -2,7 +2,6 @@
 
 import logging
 import os
-import signal
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -11,6 +10,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from sluice_base.masking import hide_passwords
+from sluice_base.signals import call_on_stop_signal
 from sluice_core.api.v1alpha1 import BackendType, Spec
 from sluice_core.controller.leader_election import LeaderElector
 from sluice_core.controller.log import configure_logging
@@ -354,7 +354,6 @@ def main() -> int:
     except SluiceError as error:
         sys.stderr.write(f"{escape_controls(hide_passwords(str(error)))}\n")
         return 2
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: operator.stop())
+    call_on_stop_signal(operator.stop)
     operator.run()
     return 0

@@ -261,7 +261,7 @@ class Operator:
         _log.info(STOPPED, self.settings.identity)
 
     def stop(self) -> None:
-        """Make `run` return. This is safe to call from a signal handler."""
+        """Make `run` return. Any thread can call this."""
         self._stop.set()
 
     def _watch(self) -> None:

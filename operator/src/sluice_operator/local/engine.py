@@ -201,10 +201,10 @@ class LocalEngine:
 
     def _run(self) -> None:
         while not self._closing:
-            self._wake.clear()
             with self._lock:
                 needs_polling = self._converge()
             self._wake.wait(POLL_SECONDS if needs_polling else None)
+            self._wake.clear()  # before `_closing` is read, or its wake-up could be lost
 
     def _converge(self) -> bool:
         """Apply pending changes, and return whether to poll again soon."""

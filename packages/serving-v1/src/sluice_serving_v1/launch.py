@@ -4,6 +4,7 @@ Seldon considers a container ready as soon as its port is open, so the wrapper m
 the model is ready.
 """
 
+import _thread
 import logging
 import os
 import signal
@@ -123,7 +124,8 @@ def _require_running(group: ProcessGroup) -> None:
 def _listen_for_stop() -> threading.Event:
     stopping = threading.Event()
     for how in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(how, lambda *_: stopping.set())
+        # The interrupted thread may hold the event's lock, so another thread must set it.
+        signal.signal(how, lambda *_: _thread.start_new_thread(stopping.set, ()))
     return stopping
 
 

@@ -2,11 +2,11 @@
 
 import gc
 import os
-import signal
 import sys
 import threading
 from contextlib import ExitStack
 
+from sluice_base.signals import call_on_stop_signal
 from sluice_core.controller.log import configure_logging
 from sluice_core.text import format_message
 from sluice_kube.errors import SluiceError
@@ -41,8 +41,7 @@ def list_workers(context: Context) -> dict[str, Worker]:
 def main() -> int:
     """Run until SIGTERM or SIGINT, and return the exit status (2 for invalid settings)."""
     stop = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
+    call_on_stop_signal(stop.set)
     with ExitStack() as servers:
         try:
             settings = load_settings(os.environ)

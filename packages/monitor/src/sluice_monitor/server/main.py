@@ -2,11 +2,11 @@
 
 import logging
 import os
-import signal
 import sys
 import threading
 from contextlib import ExitStack, closing
 
+from sluice_base.signals import call_on_stop_signal
 from sluice_core.controller.health import HealthServer, MetricsServer
 from sluice_core.controller.leader_election import MAX_UNSEEN_SECONDS, LeaderElector
 from sluice_core.controller.log import configure_logging
@@ -33,8 +33,7 @@ _log = logging.getLogger(__name__)
 def main() -> int:
     """Run until SIGTERM or SIGINT, and return the exit status (2 for invalid settings)."""
     stop = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
+    call_on_stop_signal(stop.set)
     with ExitStack() as servers:
         try:
             settings = read_settings(Settings, os.environ)

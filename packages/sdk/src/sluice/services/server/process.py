@@ -2,12 +2,12 @@
 
 import argparse
 import atexit
+import faulthandler
 import gc
 import json
 import logging
 import os
 import shlex
-import signal
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
@@ -19,6 +19,7 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry
 from sluice_base.errors import CODE_MARK
+from sluice_base.signals import call_on_stop_signal
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
 from sluice_core.controller.health import MetricsServer
@@ -75,6 +76,8 @@ PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
 MONITOR_SETTINGS: Final = ControllerSettings(poll_seconds=1)
 MONITOR_STOP_SECONDS: Final = 10
+SLOW_STOP_SECONDS: Final = 25
+"""After this long, the log shows what each thread waits for. `sluice down` gives up soon after."""
 SERVICE: Final = "sluice"
 """The default service name in traces and metrics."""
 
@@ -95,8 +98,7 @@ def serve(
         handler.setFormatter(LineFormatter("%(asctime)s %(levelname)s %(message)s"))
     logging.getLogger("httpx").setLevel(logging.WARNING)
     stop = Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
+    call_on_stop_signal(partial(_begin_shutdown, stop))
     make_workspace(workspace)
     uri = tracking_uri(workspace)
     with hold_lock(home):
@@ -143,6 +145,11 @@ def serve(
             write_text_atomically(home.endpoint, json.dumps(endpoint | named))
             controller.run(stop)
         home.endpoint.unlink(missing_ok=True)
+
+
+def _begin_shutdown(stop: Event) -> None:
+    stop.set()
+    faulthandler.dump_traceback_later(SLOW_STOP_SECONDS)
 
 
 def _repeat_erasures(home: Home, workspace: Path) -> None:
