@@ -5,6 +5,8 @@ unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
 OWN_LOCKS := packages/serving packages/serving-v1
+# those environments keep the Python of the images if UV_PYTHON selects another one for the workspace
+IMAGE_PYTHON := $(if $(findstring 3.11,$(UV_PYTHON)),,UV_PYTHON=3.11)
 UNITS := $(patsubst %/src,%,$(wildcard */src packages/*/src))
 SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))
 CORES := $(shell getconf _NPROCESSORS_ONLN)
@@ -49,11 +51,11 @@ $(UV): tools/bootstrap.sh
 	@touch $@
 
 packages/serving/.venv/.synced: $(UV) packages/serving/uv.lock packages/serving/pyproject.toml
-	cd packages/serving && ../../$(UV) sync --frozen --all-extras --no-compile-bytecode --quiet
+	cd packages/serving && $(IMAGE_PYTHON) ../../$(UV) sync --frozen --all-extras --no-compile-bytecode --quiet
 	@touch $@
 
 packages/serving-v1/.venv/.synced: $(UV) packages/serving-v1/uv.lock packages/serving-v1/pyproject.toml
-	cd packages/serving-v1 && ../../$(UV) sync --frozen --quiet
+	cd packages/serving-v1 && $(IMAGE_PYTHON) ../../$(UV) sync --frozen --quiet
 	@touch $@
 
 fmt: environments ## Format the code
@@ -89,7 +91,7 @@ test-beside: environments
 test-fast: environments
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
 
-test-serving: environments ## Test the serving runtimes, which have their own environments; TIER=fast selects a tier
+test-serving: environments ## Test the runtimes for Seldon, which have their own environments; TIER=fast selects a tier
 	packages/serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
 	packages/serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
 
@@ -145,7 +147,7 @@ verify: environments ## Fail when a generated file is not up to date
 	$(RUN) python tools/release/set_version.py --check
 	$(RUN) python tools/generate.py --check
 
-demo: .venv/.synced packages/serving/.venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
+demo: .venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
 	$(RUN) sluice demo $(DEMO)
 
 bench: init ## Run every benchmark; prints tables and writes JSON to build/bench

@@ -1,6 +1,5 @@
 """Hatchling hooks that take the files and dependencies of the all-in-one wheel from its units."""
 
-import sys
 import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,10 +9,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 CHECKOUT = Path(__file__).resolve().parents[1]
-FIRST_UNUSABLE_PYTHON = (3, 14)
-"""uv ignores the upper bound of `requires-python`, and would try to compile an old uvloop."""
-LEFT_TO_USERS = ("delta", "hdfs", "iceberg", "lightgbm", "spark", "xgboost")
-"""Extras that stay optional, because they are large, or because users may have a GPU build."""
+LEFT_TO_USERS = ("delta", "hdfs", "iceberg", "lightgbm", "mlserver", "spark", "xgboost")
+"""Optional extras: they are large, restrict other versions, or could replace a GPU build."""
 
 
 class UnitRequirements(MetadataHookInterface):
@@ -21,15 +18,12 @@ class UnitRequirements(MetadataHookInterface):
 
     def update(self, metadata: dict[str, Any]) -> None:
         """Fill in the description and the dependencies."""
-        if sys.version_info >= FIRST_UNUSABLE_PYTHON:
-            raise SystemExit(
-                "Sluice needs Python 3.11 or 3.12, because MLServer supports no later version."
-                " Use one of those, for example with `uv tool install --python 3.12`."
-            )
         readme = (CHECKOUT / "README.md").read_text(encoding="utf-8")
         metadata["readme"] = {"content-type": "text/markdown", "text": readme}
         metadata["dependencies"] = list_requirements()
-        extras = read_settings(CHECKOUT / "components")["project"]["optional-dependencies"]
+        extras = {}
+        for unit in ("packages/serving", "components"):
+            extras |= read_settings(CHECKOUT / unit)["project"]["optional-dependencies"]
         metadata["optional-dependencies"] = {name: extras[name] for name in LEFT_TO_USERS}
 
 

@@ -6,4 +6,6 @@ serving environment collects nothing either.
 
 from importlib.util import find_spec
 
+from support.serving.hosts import host, snapshot  # noqa: F401 - fixtures
+
 collect_ignore_glob = [] if find_spec("mlserver") else ["*"]

@@ -364,9 +364,9 @@ def test_a_hung_model_affects_no_other_and_eventually_fails_the_liveness_probe(s
 
 
 @pytest.mark.integration
-def test_a_server_without_a_probe_exits_when_its_model_is_stuck(moody, tmp_path, monkeypatch):
+def test_a_server_without_a_probe_exits_when_its_model_is_stuck(host, moody, tmp_path, monkeypatch):
     monkeypatch.setenv("SLUICE_TIMEOUT_SECONDS", "0.3")
-    with running(Server(folder=tmp_path, package=moody, digest="")) as alone:
+    with running(Server(host=host, folder=tmp_path, package=moody, digest="")) as alone:
 
         def ask_until_ended():
             with suppress(httpx.TransportError):

@@ -215,7 +215,7 @@ def test_a_model_whose_view_is_not_filled_fails_to_load(create, url):
 
 
 def test_a_server_that_keeps_running_becomes_ready_after_the_fill(create, url, monkeypatch):
-    monkeypatch.setattr("sluice_serving.runtime.WATCH_SECONDS", 0.01)
+    monkeypatch.setattr("sluice_serving.served_model.WATCH_SECONDS", 0.01)
     model = create(feature_store=url, refusal="stay")
 
     async def load_and_fill():
@@ -224,7 +224,7 @@ def test_a_server_that_keeps_running_becomes_ready_after_the_fill(create, url, m
         await asyncio.to_thread(eventually, lambda: model.ready)
 
     asyncio.run(load_and_fill())
-    assert not model.refused
+    assert not model.served.refused
 
 
 def test_a_server_without_a_store_refuses_the_model(create):
@@ -238,10 +238,10 @@ def test_seldon_core_1_refuses_the_model(create, url, monkeypatch):
 
 def test_metadata_examples_and_openapi_describe_what_clients_send(model, request):
     metadata, fields = asyncio.run(model.metadata()), ["customer", *OTHERS]
-    assert [one.name for one in metadata.inputs] == list(model.examples["record"]) == fields
+    assert [one.name for one in metadata.inputs] == list(model.served.examples["record"]) == fields
     assert json.loads(metadata.parameters.looked_up) == {"amount": "FP64"}
     assert metadata.parameters.time_input == "asked_at"
-    record = model.openapi["components"]["schemas"]["Record"]
+    record = model.served.openapi["components"]["schemas"]["Record"]
     assert (record["required"], list(record["properties"])) == (fields, [*fields, "asked_at"])
     (family,) = (one for one in REGISTRY.collect() if one.name == "sluice_model_interface")
     parts = (s.labels["json"] for s in family.samples if s.labels["revision"] == request.node.name)
@@ -253,7 +253,7 @@ def test_a_server_waits_for_its_view_and_then_serves_every_format(
     package, url, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("SLUICE_FEATURE_STORE", url)
-    server = Server(folder=tmp_path / "server", package=package, digest="").start()
+    server = Server(host="mlserver", folder=tmp_path / "server", package=package, digest="").start()
     try:
         assert_message(server.wait_refused(), "debts", "sluice features fill", mask=VARYING)
         assert server.status("/v2/models/loans/ready") != 200

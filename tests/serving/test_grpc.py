@@ -44,7 +44,13 @@ def server(tmp_path_factory):
     model = make_pipeline(FunctionTransformer(raising_for_age_99), loan_model())
     digest = loan_package(folder / "package", model, save=save_by_value)
     ledger = {"ledger": f"sqlite:///{folder / 'ledger.db'}", "spool": str(folder / "spool")}
-    server = Server(folder=folder / "server", package=folder / "package", digest=digest, **ledger)
+    server = Server(
+        host="mlserver",
+        folder=folder / "server",
+        package=folder / "package",
+        digest=digest,
+        **ledger,
+    )
     with running(server) as started:
         yield started
 

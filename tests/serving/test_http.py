@@ -28,10 +28,11 @@ GOOD = json.dumps(one_loan()).encode()
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def server(host, tmp_path_factory):
     folder = tmp_path_factory.mktemp("http")
     digest = loan_package(folder / "package")
     one = Server(
+        host=host,
         folder=folder / "server",
         package=folder / "package",
         digest=digest,
@@ -275,12 +276,14 @@ class Opened:
 
 
 @pytest.mark.integration
-def test_a_model_that_is_still_starting_makes_clients_retry(tmp_path):
+def test_a_model_that_is_still_starting_makes_clients_retry(host, tmp_path):
     """This applies only without Seldon's agent, which expects MLServer's 400."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     digest = loan_package(tmp_path / "package", HeldUp(loan_model(), pipe))
-    server = Server(folder=tmp_path / "server", package=tmp_path / "package", digest=digest)
+    server = Server(
+        host=host, folder=tmp_path / "server", package=tmp_path / "package", digest=digest
+    )
     try:
         server.start()
         eventually(lambda: server.status("/v2/health/live") == httpx.codes.OK, within=60)

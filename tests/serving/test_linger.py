@@ -12,10 +12,11 @@ from support.serving.process import Server, running
 pytestmark = pytest.mark.integration
 
 
-def test_the_spool_of_an_unloaded_model_is_shipped_when_the_ledger_recovers(tmp_path):
+def test_the_spool_of_an_unloaded_model_is_shipped_when_the_ledger_recovers(host, tmp_path):
     place = tmp_path / "away" / "ledger.db"
     place.parent.write_text("a file where the folder of the ledger should be")
     server = Server(
+        host=host,
         folder=tmp_path / "server",
         package=tmp_path / "package",
         digest=loan_package(tmp_path / "package"),

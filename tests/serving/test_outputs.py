@@ -103,9 +103,10 @@ def test_the_default_replacement_is_the_commonest_class(counts, commonest):
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def server(host, tmp_path_factory):
     folder = tmp_path_factory.mktemp("outputs")
     one = Server(
+        host=host,
         folder=folder / "server",
         package=folder / "package",
         digest=loan_package(folder / "package"),
@@ -145,6 +146,7 @@ def test_clients_get_the_replacement_and_the_ledger_gets_the_original_prediction
     assert server.metric("sluice_output_max_refused_share") == 0.01
 
 
+@pytest.mark.parametrize("host", ["mlserver"], indirect=True)
 def test_flags_are_returned_over_grpc_even_if_only_predictions_are_requested(server):
     body = one_loan(region=b"north") | {"outputs": [{"name": "prediction"}]}
     message = ModelInferRequestConverter.from_types(InferenceRequest.model_validate(body), "loans")

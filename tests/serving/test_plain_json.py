@@ -39,9 +39,10 @@ FORMATS = {
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def server(host, tmp_path_factory):
     folder = tmp_path_factory.mktemp("json")
     one = Server(
+        host=host,
         folder=folder / "server",
         package=folder / "package",
         digest=loan_package(folder / "package"),

@@ -23,10 +23,10 @@ def collector():
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory, collector):
+def server(host, tmp_path_factory, collector):
     folder = tmp_path_factory.mktemp("telemetry")
     digest = loan_package(folder / "package", loan_model())
-    server = Server(folder=folder / "server", package=folder / "package", digest=digest)
+    server = Server(host=host, folder=folder / "server", package=folder / "package", digest=digest)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.origin)
         patch.setenv("OTEL_BSP_SCHEDULE_DELAY", "20")
@@ -61,6 +61,7 @@ def test_an_http_request_continues_the_trace_of_its_caller(server, collector):
     }
 
 
+@pytest.mark.parametrize("host", ["mlserver"], indirect=True)
 def test_a_grpc_request_continues_the_trace_of_its_caller(server, collector):
     request = InferenceRequest.model_validate({"inputs": []})
     with grpc.insecure_channel(f"127.0.0.1:{server.grpc}") as channel, pytest.raises(grpc.RpcError):

@@ -16,10 +16,12 @@ BODY = json.dumps(one_loan()).encode()
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def server(host, tmp_path_factory):
     folder = tmp_path_factory.mktemp("callers")
     digest = loan_package(folder / "package")
-    with running(Server(folder=folder / "server", package=folder / "package", digest=digest)) as up:
+    with running(
+        Server(host=host, folder=folder / "server", package=folder / "package", digest=digest)
+    ) as up:
         yield up
 
 

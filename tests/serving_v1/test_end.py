@@ -63,7 +63,7 @@ def test_sigkill_leaves_no_process_either(wrapper):
 
 
 def test_when_the_worker_exits_all_processes_exit_and_log_why(wrapper):
-    os.kill(first(wrapper, "mlserver start"), signal.SIGKILL)
+    os.kill(first(wrapper, "sluice_serving.launcher start"), signal.SIGKILL)
     assert wrapper.process.wait(30) == 1
     assert wrapper.processes() == []
     reason = (wrapper.folder / "termination").read_text()

@@ -38,10 +38,10 @@ def test_missing_settings_are_named(changes, code, name):
 
 
 def test_the_worker_does_not_take_the_ports_that_seldon_names_in_every_container(tmp_path):
-    address = WorkerAddress(model="trips", http=1, grpc=2, metrics=3)
+    address = WorkerAddress(model="trips", http=1, metrics=3)
     environ = GOOD | {"MLSERVER_HTTP_PORT": "9000", "SLUICE_LEDGER": "sqlite:///l.db"}
     command = prepare_worker(tmp_path, Settings.from_environment(environ), address, environ)
-    assert "MLSERVER_HTTP_PORT" not in command.environ
+    assert json.loads((tmp_path / "settings.json").read_text())["http_port"] == 1
     assert command.environ["SLUICE_LEDGER"] == "sqlite:///l.db"
     assert json.loads((tmp_path / "settings.json").read_text())["host"] == "127.0.0.1"
     model = json.loads((tmp_path / "model-settings.json").read_text())

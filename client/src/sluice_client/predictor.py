@@ -270,9 +270,8 @@ class Predictor(_Base[httpx.Client]):
                 time.sleep(step)
 
     def _send(self, request: Request) -> Outcome:
-        http = self._pools.find(request.url)
         try:
-            return http.send(request.build(http))
+            return self._pools.send(request)
         except httpx.RequestError as error:
             return error
 
@@ -361,9 +360,8 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
                 await asyncio.sleep(step)
 
     async def _send(self, request: Request) -> Outcome:
-        http = self._pools.find(request.url, asyncio.get_running_loop())
         try:
-            return await http.send(request.build(http))
+            return await self._pools.send_async(request)
         except httpx.RequestError as error:
             return error
 

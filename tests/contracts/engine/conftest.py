@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from support.local.engine_world import EngineWorld, mlserver_world, standin_world
+from support.local.engine_world import EngineWorld, real_world, standin_world
 
-MAKERS = {"stand-in": standin_world, "mlserver": mlserver_world}
+MAKERS = {"stand-in": standin_world, "real": real_world}
 
 
 @pytest.fixture(scope="package", params=MAKERS, ids=MAKERS.keys())

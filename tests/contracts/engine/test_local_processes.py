@@ -390,8 +390,8 @@ def test_ctrl_c_in_a_terminal_does_not_reach_the_children(alone):
     assert all(os.getpgid(pid) == pid != own for pid in pids)
 
 
-def test_the_stand_in_gets_the_same_settings_as_mlserver(tmp_path):
-    """Otherwise the tests above would prove nothing about MLServer."""
+def test_the_stand_in_gets_the_same_settings_as_a_real_server(tmp_path):
+    """Otherwise the tests above would prove nothing about a real server."""
     with local_engine(tmp_path, StandInRuntime(), ledger="sqlite:////srv/l.db") as (engine, _):
         engine.route(DEPLOYMENT, DesiredTraffic(stable=standin(tmp_path / "models", "loans-one")))
         eventually(lambda: engine.observe(DEPLOYMENT).ready)

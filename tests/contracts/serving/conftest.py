@@ -5,6 +5,7 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from support.models.mlflow_packages import mlflow_package
 from support.models.packages import loan_model
+from support.serving.hosts import host, snapshot  # noqa: F401 - fixtures
 from support.serving.process import Server, running
 
 
@@ -36,7 +37,7 @@ def failing_package(tmp_path_factory, model):
 
 
 @pytest.fixture
-def server_of(tmp_path):
+def server_of(host, tmp_path):  # noqa: F811
     """A factory for unstarted servers that record into this test's ledger."""
     made: list[Server] = []
 
@@ -44,6 +45,7 @@ def server_of(tmp_path):
         folder, digest = package
         places = {"ledger": f"sqlite:///{tmp_path}/ledger.db", "spool": str(tmp_path / "spool")}
         server = Server(
+            host=host,
             folder=tmp_path / f"server-{len(made)}",
             package=folder,
             digest=digest,
@@ -59,11 +61,12 @@ def server_of(tmp_path):
 
 
 @pytest.fixture(scope="module")
-def shared_server(tmp_path_factory, package):
+def shared_server(host, tmp_path_factory, package):  # noqa: F811
     """One running server for tests that leave nothing behind."""
     folder = tmp_path_factory.mktemp("server")
     path, digest = package
     server = Server(
+        host=host,
         folder=folder / "server",
         package=path,
         digest=digest,

@@ -44,6 +44,7 @@ def test_a_changed_pickle_is_rejected_before_it_is_unpickled(tmp_path, copy_of, 
     assert not (tmp_path / "exploded").exists()
 
 
+@pytest.mark.parametrize("host", ["mlserver"], indirect=True)
 def test_worker_processes_are_rejected(package, server_of):
     server = server_of(package, settings={"parallel_workers": 1})
     assert_message(server.start().wait_refused_by_log(), "settings.json", "parallel_workers")

@@ -18,6 +18,7 @@ from tempfile import TemporaryDirectory
 from support.house import ROOT
 from support.resources import PROCESS_RESOURCES
 
+WORKSPACE_PYTHON = ROOT / ".venv" / "bin" / "python"
 _FOLDER = Path(__file__).parent
 _NO_TELEMETRY = {"MLFLOW_DISABLE_TELEMETRY": "true", "ORT_DISABLE_TELEMETRY": "1"}
 _ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
@@ -39,7 +40,7 @@ _STEP_LIBRARIES = (
     "sluice_pipelines.step_call",
     "sqlalchemy.dialects.sqlite",
 )
-_SERVING_LIBRARIES = ("mlserver.cli", "onnxruntime", "pandas", "sklearn.ensemble")
+_SERVING_LIBRARIES = ("onnxruntime", "pandas", "sklearn.ensemble")
 
 
 @cache
@@ -53,7 +54,13 @@ def step_python() -> tuple[str, ...]:
 def serving_python() -> tuple[str, ...]:
     """Return the command of a serving interpreter that has imported MLServer."""
     python = ROOT / "packages" / "serving" / ".venv" / "bin" / "python"
-    return _start_fork_server(python, _SERVING_LIBRARIES, {})
+    return _start_fork_server(python, ("mlserver.cli", *_SERVING_LIBRARIES), {})
+
+
+@cache
+def asgi_python() -> tuple[str, ...]:
+    """Return the command of the workspace's interpreter, with the libraries of a model server."""
+    return _start_fork_server(WORKSPACE_PYTHON, ("uvicorn", *_SERVING_LIBRARIES), {})
 
 
 def _start_fork_server(

@@ -6,6 +6,7 @@ tests/contracts/engine/conftest.py.
 
 import contextlib
 import sqlite3
+import sys
 import threading
 import time
 from collections import Counter
@@ -19,7 +20,7 @@ from sluice_core.types import DesiredTraffic, Revision, ServingStatus
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.local.mlserver import MlServerRuntime, Runtime
+from sluice_operator.local.runtime import Runtime, ServingRuntime
 from sluice_operator.rollout.interfaces import ServingEngine
 
 from support.eventually import eventually
@@ -159,10 +160,10 @@ def standin_world(folder: Path) -> Iterator[EngineWorld]:
 
 
 @contextlib.contextmanager
-def mlserver_world(folder: Path) -> Iterator[EngineWorld]:
-    """Real Envoy, real MLServer, real packages, real ledger."""
+def real_world(folder: Path) -> Iterator[EngineWorld]:
+    """Real Envoy, real model server, real packages, real ledger."""
     ledger = folder / "ledger.db"
-    runtime = MlServerRuntime(python=ROOT / "packages" / "serving" / ".venv" / "bin" / "python")
+    runtime = ServingRuntime(python=Path(sys.executable))
     with local_engine(folder, runtime, ledger=sqlite_url(ledger)) as (engine, url):
         yield EngineWorld(
             engine=engine,

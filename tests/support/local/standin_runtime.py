@@ -6,16 +6,16 @@ from pathlib import Path
 from typing import Any
 
 from sluice_core.types import Revision
-from sluice_operator.local.mlserver import MlServerRuntime, ModelServerSpec
+from sluice_operator.local.runtime import ModelServerSpec, ServingRuntime
 
 from support.local import standin_server
 
 
 class StandInRuntime:
-    """Reads the same two files as MLServer."""
+    """Reads the same two files as the real one."""
 
     def prepare(self, folder: Path, placement: ModelServerSpec) -> tuple[str, ...]:
-        MlServerRuntime(python=Path(sys.executable)).prepare(folder, placement)
+        ServingRuntime(python=Path(sys.executable)).prepare(folder, placement)
         return (sys.executable, "-S", standin_server.__file__, str(folder))
 
 

@@ -1,4 +1,4 @@
-"""A small V2 server that replaces MLServer. It starts quickly and misbehaves on request.
+"""A small V2 server that replaces the real one. It starts quickly and misbehaves on request.
 
 Its model package is a folder with `behaviour.json`, which is reread for each request: `status` of
 inferences, `delay_seconds` before them, `ready`, `refused`, `crash` at the start. It logs requests

@@ -1,4 +1,4 @@
-"""A real MLServer process with our runtime in it, on loopback."""
+"""A real model server on loopback: Sluice's own, or MLServer with the adapter."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from typing import Any, Self
 import httpx
 
 from support.eventually import eventually
-from support.forking.interpreters import serving_python
+from support.forking.interpreters import WORKSPACE_PYTHON, asgi_python, serving_python
 
 MLSERVER = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "mlserver"
 DOCKERFILE = MLSERVER.parents[2] / "Dockerfile"
@@ -55,6 +55,7 @@ class Server:
     folder: Path
     package: Path
     digest: str
+    host: str = "asgi"
     revision: str = "loans-1"
     ledger: str = ""
     spool: str = ""
@@ -69,8 +70,7 @@ class Server:
         self.http, self.grpc, self.metrics = free_ports(3)
         self._write()
         log = (self.folder / "log").open("ab")
-        python = serving_python() if self.is_forked and not self.limits else ()
-        command = [*self.limits, *python, str(MLSERVER), "start", str(self.folder)]
+        command = [*self.limits, *self._find_program(), "start", str(self.folder)]
         environment = {k: v for k, v in os.environ.items() if not k.startswith("MLSERVER_")}
         self.process = subprocess.Popen(
             command, stdout=log, stderr=subprocess.STDOUT, env=environment, cwd=self.folder
@@ -78,6 +78,16 @@ class Server:
         log.close()
         self.client = httpx.Client(base_url=f"http://127.0.0.1:{self.http}", timeout=30)
         return self
+
+    def _find_program(self) -> list[str]:
+        forks = self.is_forked and not self.limits
+        if self.host == "mlserver":
+            return [*(serving_python() if forks else ()), str(MLSERVER)]
+        return [
+            *(asgi_python() if forks else [str(WORKSPACE_PYTHON)]),
+            "-m",
+            "sluice_serving.launcher",
+        ]
 
     def _write(self) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)

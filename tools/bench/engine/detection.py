@@ -2,7 +2,7 @@
 
 `python tools/bench/engine/detection.py [--runs 20] [--controls 3] [--quick]`
 
-The benchmark uses a real Envoy, MLServer and controller, and users with sticky routes. They send 40
+The benchmark uses a real Envoy, server and controller, and users with sticky routes. They send 40
 requests per second, half of them to the candidate. The stable revision fails 0.5% of requests, and
 the candidate 5%. Each run uses a new revision. Two times are measured from the first error that a
 user received from the candidate: until Envoy first reports no route to the candidate, and until the

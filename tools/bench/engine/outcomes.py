@@ -2,7 +2,7 @@
 
 `python tools/bench/engine/outcomes.py [--healthy 200] [--worse 100] [--lanes 3] [--quick]`
 
-The benchmark uses a real Envoy, MLServer and controller, and users with sticky routes. Each lane is
+The benchmark uses a real Envoy, server and controller, and users with sticky routes. Each lane is
 a separate installation with 60 requests per second, half of them to the candidate. The stable
 revision fails 10% of requests, and a worse candidate 2, 4 or 10 times as many. A canary is promoted
 if it is proven safe at margin 2 within a minute. If it is undecided by then, it is inconclusive and

@@ -1,6 +1,6 @@
 """Run one candidate in local mode, from the apply to its last response to a user.
 
-Simulated users call the real components: Envoy, an MLServer for each revision, and the controller
+Simulated users call the real components: Envoy, a server for each revision, and the controller
 of `sluice up` in its own process. All times come from the users and from Envoy.
 """
 

@@ -5,7 +5,7 @@ For each change, the benchmark measures from the call to `route`: when the first
 the new rule was sent, when the last request served by the old rule was sent, and how long the call
 took. It also counts failed requests. Requests are timed by when the user sent them.
 
-Prints a table and writes build/bench/engine.json. `--servers stand-in` runs without MLServer.
+Prints a table and writes build/bench/engine.json. `--servers stand-in` loads no models.
 """
 
 import argparse
@@ -24,11 +24,11 @@ from support.eventually import eventually  # type: ignore[import-not-found]  # n
 from support.local.engine_world import (  # type: ignore[import-not-found]  # noqa: E402
     EngineWorld,
     Load,
-    mlserver_world,
+    real_world,
     standin_world,
 )
 
-WORLDS = {"mlserver": mlserver_world, "stand-in": standin_world}
+WORLDS = {"real": real_world, "stand-in": standin_world}
 TARGET_SECONDS = 0.1
 
 
@@ -63,7 +63,7 @@ def parsed() -> argparse.Namespace:
     )
     parser.add_argument("--changes", type=int, default=24)
     parser.add_argument("--users", type=int, default=2)
-    parser.add_argument("--servers", choices=WORLDS, default="mlserver")
+    parser.add_argument("--servers", choices=WORLDS, default="real")
     return parser.parse_args()
 
 

@@ -31,6 +31,9 @@ from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
+from sluice_serving.json_response import encode_response
+from sluice_serving.json_rows import BodyFormat
+from sluice_serving.request_body import parse_body
 
 ROOT = Path(__file__).parents[3]
 PYTHON = ROOT / "packages" / "serving" / ".venv" / "bin" / "python"
@@ -90,14 +93,14 @@ def _measure(package: Path, asked: pd.DataFrame, rate: int, seconds: int) -> dic
     service = serving.ModelService.from_package(package, settings)
     recorder = serving.TrafficRecorder(_add_ledger(settings, package), ModelPackage.open(package))
     recorder.shipper.ship(0)
-    body, parse = _build_body(asked), serving.InferenceRequest.model_validate_json
+    body = _build_body(asked)
     columns, answer = (
-        service.parser.parse_columns(parse(body).inputs),
+        service.parser.parse_columns(parse_body(body, {}).tensors),
         service.predictor.predict(asked),
     )
     began, spent = time.process_time(), 0.0
     for number in range(1, seconds * rate + 1):
-        service.handle(parse(body), "d").model_dump_json()
+        encode_response(service.handle(parse_body(body, {}).to_request({})), BodyFormat.V2, "d")
         start = time.process_time()
         answered = serving.AnsweredRequest(str(number), mirrored=False, answer=answer, at=1.0)
         recorder.record(answered, {name: values.copy() for name, values in columns.items()})

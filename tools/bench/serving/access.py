@@ -34,7 +34,7 @@ from sluice_components.compile import compile_model
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_ledger.url import sqlite_url
-from sluice_operator.local.mlserver import MlServerRuntime
+from sluice_operator.local.runtime import ServingRuntime
 
 ROOT = Path(__file__).parents[3]
 sys.path.insert(0, str(ROOT / "tests"))
@@ -114,7 +114,7 @@ def main() -> int:
     pool = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
     pool.submit(os.getpid).result()
     with pool, tempfile.TemporaryDirectory() as scratch:
-        folder, runtime = Path(scratch), MlServerRuntime(python=find_serving_python())
+        folder, runtime = Path(scratch), ServingRuntime(python=find_serving_python())
         with local_engine(folder, runtime, sqlite_url(folder / "ledger.db")) as (engine, url):
             world, provider = AccessWorld(folder, engine, url), IdentityProvider()
             digest = _build_package(folder / "package")

@@ -2,7 +2,7 @@
 
 `python tools/bench/serving/faults.py [--quick] [--seed 1]`
 
-The benchmark uses a real Envoy, MLServer and controller. Users send 40 requests per second, half of
+The benchmark uses a real Envoy, server and controller. Users send 40 requests per second, half of
 them to the candidate, which works until its fault begins. The responses that users received are
 compared with the gates' counts and with the ledger. Writes build/bench/faults.json, and exits with
 1 if a claim does not hold.

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
-from sluice_package.bins import Values
+from sluice_package.arrays import Values
 from sluice_package.contract import Contract
 from sluice_package.predictor import Predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference

@@ -1,4 +1,4 @@
-"""Runs `mlserver` until standard input closes, so that it exits even if the step is killed.
+"""Runs a model server until standard input closes, so that it exits if the step is killed.
 
 This file is run as a script by the interpreter of the serving runtime.
 """
@@ -15,6 +15,6 @@ def _exit_with_parent() -> None:
 
 if __name__ == "__main__":
     threading.Thread(target=_exit_with_parent, daemon=True).start()
-    from mlserver.cli import main
+    from sluice_serving.launcher import main
 
     main()

@@ -1,4 +1,4 @@
-"""A temporary model server for one test: MLServer with Sluice's runtime, on loopback."""
+"""A temporary model server for one test, on loopback."""
 
 import json
 import os
@@ -26,7 +26,7 @@ _POLL_SECONDS: Final = 0.1
 _LOOPBACK: Final = "127.0.0.1"
 _NAME: Final = "serving-test"
 _LAUNCHER: Final = Path(__file__).with_name("launcher.py")
-_FOREIGN_VARIABLES: Final = ("MLSERVER_", "SLUICE_LEDGER", "PREDICTIVE_UNIT_", "PROMETHEUS_")
+_FOREIGN_VARIABLES: Final = ("SLUICE_LEDGER", "PREDICTIVE_UNIT_", "PROMETHEUS_")
 """Variables that configure other servers or the real ledger, and must not be inherited."""
 
 
@@ -83,15 +83,7 @@ def _reserve_port() -> Iterator[int]:
 
 
 def _write_settings(folder: Path, package: ModelPackage, port: int) -> None:
-    server = {
-        "host": _LOOPBACK,
-        "http_port": port,
-        "grpc_port": 0,
-        "metrics_port": 0,
-        "parallel_workers": 0,
-        "debug": False,
-        "gzip_enabled": False,
-    }
+    server = {"host": _LOOPBACK, "http_port": port, "metrics_port": 0}
     extra = {
         "deployment": _NAME,
         "revision": _NAME,
@@ -102,7 +94,6 @@ def _write_settings(folder: Path, package: ModelPackage, port: int) -> None:
     }
     model = {
         "name": _NAME,
-        "implementation": "sluice_serving.runtime.SluiceModel",
         "parameters": {"uri": str(package.folder.absolute()), "extra": extra},
     }
     (folder / "settings.json").write_text(json.dumps(server))

@@ -4,6 +4,7 @@ import logging
 import math
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
@@ -68,6 +69,8 @@ POLL_INTERVALS = PollIntervals(
 STREAM_INTERVALS = StreamIntervals(active=0.4, idle=2.0, status=2.0)
 HEARTBEAT_INTERVAL = timedelta(seconds=1)
 """The interval between writes of the controller's heartbeat."""
+MAX_PASSES = 50
+"""Consecutive passes of a deployment before the files and the stop request are read again."""
 BUG_RETRY_SECONDS = 5.0
 """The delay before a deployment is reconciled again after an unexpected exception."""
 Listener = Callable[[Status, Event], None]
@@ -167,9 +170,13 @@ class Controller:
         # Under load, a deployment is due again before the others are done. It waits for the next
         # call, or this loop would never end and no apply, abort or shutdown would be noticed.
         next_due: dict[Key, float] = {}
+        passes = Counter[Key]()
         while (key := self._queue.take(0)) is not None:
             wait = self._reconcile(key)
             self._queue.done(key)
+            passes[key] += 1
+            if wait == 0 and passes[key] >= MAX_PASSES:
+                wait = WATCH_SECONDS
             if wait:
                 next_due[key] = min(self._clock() + wait, next_due.get(key, math.inf))
             elif wait is not None:

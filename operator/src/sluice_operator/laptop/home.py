@@ -91,6 +91,13 @@ class Home:
         """The file that records where a running installation listens."""
         return self.root / "endpoint.json"
 
+    def read_endpoint(self) -> dict[str, Any]:
+        """Return the content of `endpoint`, or nothing if it is missing or a crash damaged it."""
+        try:
+            return dict(read_json(self.endpoint) or {})
+        except (ValueError, TypeError):
+            return {}
+
     @property
     def stage_key(self) -> Path:
         """The private key that signs the results of rollouts, if this installation is a stage."""

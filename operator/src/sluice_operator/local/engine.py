@@ -20,13 +20,13 @@ from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, require_free_port
-from sluice_operator.local.mlserver import Runtime
 from sluice_operator.local.model_servers import (
     ModelServerConfig,
     ModelServers,
     Resolve,
     resolve_path,
 )
+from sluice_operator.local.runtime import Runtime
 from sluice_operator.local.traffic_shift import TrafficShifter, require_supported
 from sluice_operator.rollout.model_interface import ModelInterface
 

@@ -27,7 +27,7 @@ from sluice_package.views import PackagedViews, build_request_contract
 
 from sluice_operator.local.envoy_config import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
-from sluice_operator.local.mlserver import ModelServerPorts, ModelServerSpec, Runtime
+from sluice_operator.local.runtime import ModelServerPorts, ModelServerSpec, Runtime
 from sluice_operator.local.smoke_test import build_smoke_requests
 from sluice_operator.local.supervisor import MISSES_HUNG, Health, ProgramState, Supervisor
 from sluice_operator.registry.uri import to_seldon_uri
@@ -85,7 +85,7 @@ class ModelServer:
     """A `Program` that is ready once it has served an inference request."""
 
     def __init__(self, config: ModelServerConfig, deployment: str, revision: Revision) -> None:
-        """Allocate three ports for the server.
+        """Allocate the ports for the server.
 
         Raises:
             ServingEngineError: There are no free ports.
@@ -153,7 +153,7 @@ class ModelServer:
     def close(self) -> None:
         """Release the ports and the directory of a server that has stopped."""
         self._client.close()
-        for port in (self._ports.http, self._ports.grpc, self._ports.metrics):
+        for port in (self._ports.http, self._ports.metrics):
             self._config.pool.release(port)
         shutil.rmtree(self._folder, ignore_errors=True)
 
@@ -226,7 +226,7 @@ class ModelServer:
     def _replace_taken_ports(self) -> None:
         """Replace any port that another process took while the server was down."""
         ports = self._ports
-        for name in ("http", "grpc", "metrics"):
+        for name in ("http", "metrics"):
             if not is_free(getattr(ports, name)):
                 self._config.pool.release(getattr(ports, name))
                 ports = replace(ports, **{name: self._config.pool.acquire()})
@@ -244,7 +244,7 @@ def health_timeout(missed: int) -> float:
 
 
 def _acquire_ports(pool: PortPool) -> ModelServerPorts:
-    return ModelServerPorts(http=pool.acquire(), grpc=pool.acquire(), metrics=pool.acquire())
+    return ModelServerPorts(http=pool.acquire(), metrics=pool.acquire())
 
 
 def _load_profile(model: Path) -> Profile | None:

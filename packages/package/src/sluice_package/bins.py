@@ -5,14 +5,14 @@ Numeric bin edges fall between sketch buckets, so the counts of the training dat
 
 from collections import Counter
 from itertools import pairwise
-from typing import Annotated, Any, Final, Literal, NamedTuple, Self, TypeAlias
+from typing import Annotated, Final, Literal, NamedTuple, Self, TypeAlias
 from zlib import crc32
 
 import numpy as np
-import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
+from sluice_package.arrays import Values, factorize, find_missing
 from sluice_package.buckets import bucket_range
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.number_sketch import NumberSketch
@@ -31,7 +31,7 @@ RARE_GROUPS: Final = 12
 LEAD_DEVIATIONS: Final = 4
 MISSING, NEW, OTHER = range(3)
 """Indexes of the first categorical bins. `MISSING` is also the first numeric bin."""
-Values: TypeAlias = "NDArray[Any] | pd.Series[Any]"
+
 Counts: TypeAlias = NDArray[np.int64]
 
 
@@ -176,11 +176,11 @@ class CategoryBins(BaseModel):
     def _factorize(self, values: Values) -> tuple[NDArray[np.intp], list[str]]:
         """Return each row's code (-1 if missing) and the distinct values in profile format."""
         if not (self.categories or self.groups) and self.rare is None:
-            return -np.asarray(pd.isna(values), dtype=np.intp), [""]
-        codes, distinct = pd.factorize(values)
+            return -find_missing(values).astype(np.intp), [""]
+        codes, distinct = factorize(values)
         if self.is_boolean:
             return codes, ["true" if value else "false" for value in distinct]
-        return codes, [format_category(value) for value in distinct.tolist()]
+        return codes, [format_category(value) for value in distinct]
 
     def _place(self, texts: list[str]) -> list[int]:
         places = {name: place for place, name in enumerate(self.categories, OTHER + 1)}
@@ -215,6 +215,6 @@ def _select_common(seen: dict[str, int]) -> tuple[str, ...]:
 
 
 def _to_numbers(values: Values) -> NDArray[np.float64]:
-    if isinstance(values, pd.Series):
+    if hasattr(values, "to_numpy"):
         return values.to_numpy(dtype=np.float64, na_value=np.nan)
     return np.asarray(values, dtype=np.float64)

@@ -2,13 +2,15 @@
 
 from itertools import pairwise
 from statistics import median
-from typing import Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 import numpy as np
-import pandas as pd
 
-from sluice_package.bins import Values
+from sluice_package.arrays import Values
 from sluice_package.variation import DAY
+
+if TYPE_CHECKING:
+    pass
 
 LEVELS: Final = np.linspace(0, 1, 17)
 MAX_GAP_SECONDS: Final = 4 * DAY
@@ -28,6 +30,8 @@ class EventPeriod(NamedTuple):
 
 def measure_event_times(values: Values) -> EventTimes:
     """Return the quantiles of a timestamp column, rounded down to the minute."""
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     seconds = pd.DatetimeIndex(values).dropna().to_numpy("datetime64[s]").astype(np.int64)
     if not seconds.size:
         return ()

@@ -11,7 +11,6 @@ from typing import Any
 import yaml
 
 from sluice_package.errors import PackageError
-from sluice_package.imported.model import load_imported
 from sluice_package.layout import MODEL
 from sluice_package.package import ModelPackage
 
@@ -67,6 +66,8 @@ def _unpickle(package: ModelPackage) -> Any:
 
 
 def _load_imported(package: ModelPackage) -> Any:
+    from sluice_package.imported.model import load_imported  # noqa: PLC0415 - imports pandas
+
     try:
         return load_imported(package)
     except PackageError:

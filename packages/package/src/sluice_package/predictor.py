@@ -3,10 +3,9 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
-import pandas as pd
 from numpy.typing import NDArray
 from typing_extensions import override
 
@@ -19,6 +18,9 @@ from sluice_package.model_loader import UnusableModelError, load_model
 from sluice_package.package import ModelPackage
 from sluice_package.portable.session import CompiledModel, SessionError
 from sluice_package.portable.session_inputs import Columns
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 # Estimators whose predict() can differ from the most probable class.
 _OTHER_DECISION_RULES = frozenset({"SVC", "NuSVC", "SGDClassifier", "BaseThresholdClassifier"})
@@ -161,9 +163,11 @@ class Predictor(BasePredictor):
     @override
     def predict_columns(self, columns: Columns) -> Predictions:
         """Return the predictions, wrapping the columns in a data frame without copying."""
+        import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
         return self.predict(pd.DataFrame(dict(columns), copy=False))
 
-    def predict(self, frame: pd.DataFrame) -> Predictions:
+    def predict(self, frame: "pd.DataFrame") -> Predictions:
         """Return the predictions for a data frame.
 
         Raises:
@@ -187,7 +191,7 @@ class Predictor(BasePredictor):
             )
         return predictions
 
-    def _predict(self, frame: pd.DataFrame) -> Predictions:
+    def _predict(self, frame: "pd.DataFrame") -> Predictions:
         if self._classes is None:
             return self._predict_numbers(frame)
         if not self._has_probability:
@@ -203,12 +207,12 @@ class Predictor(BasePredictor):
             classes=self._class_texts,
         )
 
-    def _predict_numbers(self, frame: pd.DataFrame) -> Predictions:
+    def _predict_numbers(self, frame: "pd.DataFrame") -> Predictions:
         numbers = np.asarray(self._model.predict(frame), dtype=np.float64).reshape(len(frame))
         return self._add_interval(self._rule.clip(numbers))
 
     def _find_predicted_classes(
-        self, frame: pd.DataFrame, probabilities: NDArray[np.float64]
+        self, frame: "pd.DataFrame", probabilities: NDArray[np.float64]
     ) -> NDArray[np.intp]:
         """Return the index of the predicted class for each row."""
         if self._rule.threshold is not None:

@@ -1,10 +1,9 @@
 """The profile of a data set: one mergeable sketch per column."""
 
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import numpy as np
-import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -14,6 +13,9 @@ from sluice_package.errors import ProfileError
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.sketch import Sketch, merge_sketches
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 Values: TypeAlias = "pd.Series[Any]"
 
@@ -64,7 +66,7 @@ def _merge_answers(left: AnswerProfile | None, right: AnswerProfile | None) -> A
     return None
 
 
-def profile_frame(frame: pd.DataFrame, schema: Schema) -> Profile:
+def profile_frame(frame: "pd.DataFrame", schema: Schema) -> Profile:
     """Profile the columns in the schema, ignoring the frame's other columns.
 
     Raises:
@@ -105,6 +107,8 @@ def _hide_values(
 
 
 def _sketch_numbers(values: Values) -> NumberSketch:
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     numbers = pd.to_numeric(values)
     array: NDArray[np.float64] = numbers.to_numpy(dtype=np.float64, na_value=np.nan)
     return NumberSketch.from_values(array)
@@ -119,6 +123,8 @@ def _sketch_booleans(values: Values) -> CategorySketch:
 
 
 def _sketch_days(values: Values) -> CategorySketch:
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     return _sketch_categories(pd.to_datetime(values, utc=True).dt.floor("D"), _format_day)
 
 
@@ -138,6 +144,8 @@ def _format_value(value: object) -> str:
 
 
 def _format_day(value: Any) -> str:
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     return pd.Timestamp(value).date().isoformat()
 
 

@@ -2,24 +2,27 @@
 
 import json
 from collections.abc import Mapping
-from typing import Any, Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
 
 import numpy as np
-import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import MISSING, NEW, Bins, NumberBins, Values
+from sluice_package.arrays import Values
+from sluice_package.bins import MISSING, NEW, Bins, NumberBins
 from sluice_package.profile import Profile
 from sluice_package.reference import Reference
 from sluice_package.schema import Column, ColumnType
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 HIDDEN: Final = "***"
 """Placeholder for a personal value."""
 Reason: TypeAlias = Literal["random", "unsure", "unusual"]
 REASONS: Final[tuple[Reason, ...]] = ("random", "unsure", "unusual")
 """A row gets the first reason that applies. `random` is first so that its sample is unbiased."""
-Inputs: TypeAlias = Mapping[str, Values] | pd.DataFrame
+Inputs: TypeAlias = "Mapping[str, Values] | pd.DataFrame"
 Mask: TypeAlias = NDArray[np.bool_]
 
 
@@ -106,12 +109,16 @@ def _is_unseen(bins: Bins, values: Values) -> Mask:
 
 
 def _take_values(column: Column, values: Values, positions: list[int]) -> list[Any]:
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     taken = values.iloc[positions] if isinstance(values, pd.Series) else values[positions]
     return [_to_plain(column, value) for value in taken]
 
 
 def _to_plain(column: Column, value: Any) -> Any:
     """Convert a value to its request form. Nullable integers and booleans are stored as floats."""
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     if pd.isna(value):
         return None
     if column.personal:

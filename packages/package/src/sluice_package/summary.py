@@ -2,15 +2,18 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import numpy as np
-import pandas as pd
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import Bins, NumberBins, Values, format_category
+from sluice_package.arrays import Values, factorize
+from sluice_package.bins import Bins, NumberBins, format_category
 from sluice_package.event_times import EventTimes, measure_event_times, merge_event_times
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 CONFIDENCE_BINS: Final = 50
 MAX_NEW_CATEGORIES: Final = 5
@@ -69,7 +72,7 @@ class Summary(BaseModel):
 
 def summarize(
     reference: Reference,
-    inputs: Mapping[str, Values] | pd.DataFrame,
+    inputs: "Mapping[str, Values] | pd.DataFrame",
     predictions: Values,
     confidences: "Values | None" = None,
     period: tuple[float, float] = (0, 0),
@@ -108,11 +111,11 @@ def summarize(
 
 def count_confidences(predictions: Values, confidences: Values) -> BinCounts:
     """Count the rows by predicted class and confidence bin."""
-    codes, classes = pd.factorize(predictions)
+    codes, classes = factorize(predictions)
     scaled = np.nan_to_num(np.asarray(confidences, dtype=np.float64)) * CONFIDENCE_BINS
     places = np.clip(scaled, 0, CONFIDENCE_BINS - 1).astype(np.intp)
     cells = np.bincount(codes * CONFIDENCE_BINS + places, minlength=len(classes) * CONFIDENCE_BINS)
-    by_class = zip(classes.tolist(), cells.reshape(-1, CONFIDENCE_BINS).tolist(), strict=True)
+    by_class = zip(classes, cells.reshape(-1, CONFIDENCE_BINS).tolist(), strict=True)
     return {format_category(name): tuple(counts) for name, counts in by_class}
 
 

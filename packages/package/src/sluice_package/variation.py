@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import MISSING, Bins, NumberBins, Values
+from sluice_package.arrays import Values
+from sluice_package.bins import MISSING, Bins, NumberBins
 from sluice_package.shares import Deviations, Floats, Shares
 
 HOUR: Final = 3600.0

@@ -246,7 +246,8 @@ class Deployments(ClientBase):
         """Start local mode unless it is running, and return its URL.
 
         Sluice keeps running after this process exits, until `down` or `sluice down` stops it. With
-        `host` or `metrics_port`, it must not be running yet.
+        `host` or `metrics_port`, it must not be running yet. After a crash, `port` and `host`
+        default to their previous values.
 
         Args:
             port: The port for prediction requests. Defaults to 9000, or a free port if that is
@@ -268,8 +269,8 @@ class Deployments(ClientBase):
         home, workspace = self._target.home, self._workspace
         if host is None and metrics_port is None:
             return local.ensure_running(home, workspace, port).url
-        address = _parse_host(host or "localhost")
-        return local.start(home, port or local.choose_port(), workspace, metrics_port, address).url
+        port, address = local.choose_address(home, port, host and _parse_host(host), may_move=True)
+        return local.start(home, port, workspace, metrics_port, address).url
 
     @public
     def down(self) -> None:

@@ -1,4 +1,4 @@
-"""The worker: MLServer with the `sluice-serving` runtime, in its own environment, on loopback only.
+"""The worker: the server of `sluice-serving`, in its own environment, on loopback only.
 
 Models are pickled with numpy 2 and the scikit-learn version of the training lock file, which
 conflict with seldon-core 1.17. The standard serving runtime therefore runs in a separate process.
@@ -27,7 +27,6 @@ class WorkerAddress:
 
     model: str
     http: int
-    grpc: int
     metrics: int
 
     @property
@@ -53,31 +52,27 @@ class WorkerHealth:
 
 
 def find_free_address(model: str) -> WorkerAddress:
-    """Return an address with three ports that are currently free."""
-    sockets = [socket.socket() for _ in range(3)]
+    """Return an address with ports that are currently free."""
+    sockets = [socket.socket() for _ in range(2)]
     for one in sockets:
         one.bind((LOOPBACK, 0))
-    http, grpc, metrics = (one.getsockname()[1] for one in sockets)
+    http, metrics = (one.getsockname()[1] for one in sockets)
     for one in sockets:
         one.close()
-    return WorkerAddress(model=model, http=http, grpc=grpc, metrics=metrics)
+    return WorkerAddress(model=model, http=http, metrics=metrics)
 
 
 def prepare_worker(
     folder: Path, settings: Settings, address: WorkerAddress, environ: Mapping[str, str]
 ) -> Command:
-    """Write MLServer's settings into `folder`, and return the command that starts it."""
+    """Write the worker's settings into `folder`, and return the command that starts it."""
     _write(folder / "settings.json", _server_settings(address))
     _write(folder / "model-settings.json", _model_settings(settings))
-    server = settings.worker_python.with_name("mlserver")
+    server = (str(settings.worker_python), "-P", "-m", "sluice_serving.launcher")
     return Command(
         name="worker",
-        arguments=(str(settings.worker_python), str(server), "start", str(folder)),
-        # Seldon sets MLServer's variables in every container, with the ports of the wrapper
-        environ={
-            "OMP_NUM_THREADS": "1",
-            **{name: value for name, value in environ.items() if not name.startswith("MLSERVER_")},
-        },
+        arguments=(*server, "start", str(folder)),
+        environ={"OMP_NUM_THREADS": "1", **environ},
         death_signal=signal.SIGTERM,  # allows time to flush the queue to the spool
     )
 
@@ -95,21 +90,12 @@ def check_health(address: WorkerAddress, client: httpx.Client) -> WorkerHealth:
 
 
 def _server_settings(address: WorkerAddress) -> dict[str, Any]:
-    return {
-        "host": LOOPBACK,
-        "http_port": address.http,
-        "grpc_port": address.grpc,
-        "metrics_port": address.metrics,
-        "parallel_workers": 0,
-        "debug": False,
-        "gzip_enabled": False,
-    }
+    return {"host": LOOPBACK, "http_port": address.http, "metrics_port": address.metrics}
 
 
 def _model_settings(settings: Settings) -> dict[str, Any]:
     return {
         "name": settings.deployment,
-        "implementation": "sluice_serving.runtime.SluiceModel",
         "parameters": {"uri": str(settings.package), "extra": {"refusal": "stay"}},
     }
 

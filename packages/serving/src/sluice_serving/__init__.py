@@ -1,1 +1,1 @@
-"""The MLServer runtime in which models run."""
+"""Serves model packages, on an ASGI server or inside MLServer."""

@@ -27,6 +27,7 @@ _TYPES = {
     "FP32": np.dtype("<f4"),
     "FP64": np.dtype("<f8"),
 }
+MAX_DIMENSIONS = 8
 _TEXT = "BYTES"
 DATATYPES = (*_TYPES, _TEXT)
 _LENGTH = struct.Struct("<I")
@@ -36,17 +37,26 @@ class InvalidBytesError(Exception):
     """The bytes do not match the tensor's shape and datatype."""
 
 
+def count_values(shape: Sequence[Any]) -> int:
+    """Return the number of values in a shape, or 0 if `unpack_tensor` rejects it."""
+    return math.prod(shape) if _is_valid(shape) else 0
+
+
+def _is_valid(shape: Sequence[Any]) -> bool:
+    return len(shape) <= MAX_DIMENSIONS and all(type(one) is int and one >= 0 for one in shape)
+
+
 def unpack_tensor(datatype: str, shape: Sequence[int], raw: bytes) -> list[Any]:
     """Decode the values of a tensor in row-major order.
 
     Raises:
         InvalidBytesError: There are too few or too many bytes, or the datatype is unknown.
     """
-    if not all(type(size) is int and size >= 0 for size in shape):
+    if not _is_valid(shape):
         raise InvalidBytesError(f"shape is {format_value(list(shape))}; send [rows]")
     count = math.prod(shape)
     if datatype == _TEXT:
-        values = _unpack_texts(raw)
+        values = _unpack_texts(raw, count)
     elif datatype not in _TYPES:
         raise InvalidBytesError(f"datatype {datatype[:20]!r} is unknown")
     else:
@@ -76,9 +86,11 @@ def pack_tensor(datatype: str, values: Iterable[Any]) -> bytes:
     return np.array(values, dtype=kind).tobytes()
 
 
-def _unpack_texts(raw: bytes) -> list[bytes]:
-    texts, place = [], 0
+def _unpack_texts(raw: bytes, count: int) -> list[bytes]:
+    texts, place = list[bytes](), 0
     while place < len(raw):
+        if len(texts) > count:
+            raise InvalidBytesError(f"binary data has more values than the {count} of its shape")
         begin = place + _LENGTH.size
         if begin > len(raw):
             raise InvalidBytesError("binary data ends inside the length prefix of a string")

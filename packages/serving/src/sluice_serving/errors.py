@@ -26,6 +26,7 @@ __all__ = [
     "MAX_PROBLEMS",
     "FailedModelError",
     "FeaturesUnavailableError",
+    "HttpError",
     "MissedDeadlineError",
     "ModelTimeoutError",
     "OutputSpecError",
@@ -98,3 +99,11 @@ class MissedDeadlineError(FailedModelError):
     def __init__(self, late_seconds: float = 0, *, code: str = "") -> None:
         super().__init__("the prediction took longer than spec.fallback.timeout", code=code)
         self.late_seconds = late_seconds
+
+
+class HttpError(Exception):
+    """Ends a request with an HTTP status and a one-line message."""
+
+    def __init__(self, status: HTTPStatus, line: str) -> None:
+        super().__init__(line)
+        self.status = status

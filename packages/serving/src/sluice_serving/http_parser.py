@@ -7,6 +7,7 @@ headers, and keeps trailing whitespace in values. Such connections use h11.
 
 from typing import Any
 
+from typing_extensions import override
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
@@ -14,17 +15,20 @@ MAX_HEAD_BYTES = 16 << 10
 _UNUSUAL = (b"\nupgrade:", b"\ntransfer-encoding:", b" \r", b"\t\r")
 
 
-def patch_http_parser() -> None:
-    """Inspect the head of each request before httptools parses it."""
-    original = HttpToolsProtocol.data_received
+_PARSE = HttpToolsProtocol.data_received
+"""The original method, which the adapter for MLServer replaces with the one below."""
 
-    def data_received(self: Any, data: bytes) -> None:
+
+class HttpProtocol(HttpToolsProtocol):
+    """A protocol for uvicorn's `http` option."""
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        """Inspect the head of each request before httptools parses it."""
         if _is_between_requests(self) and not _has_plain_head(data):
             _switch_to_h11(self).data_received(data)
         else:
-            original(self, data)
-
-    HttpToolsProtocol.data_received = data_received  # type: ignore[method-assign]
+            _PARSE(self, data)
 
 
 def _is_between_requests(protocol: Any) -> bool:
@@ -37,7 +41,7 @@ def _is_between_requests(protocol: Any) -> bool:
 def _has_plain_head(data: bytes) -> bool:
     end = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)
     head = data[: end + 1].lower().replace(b": \r", b":\r")  # empty values parse the same
-    return end > 0 and not any(mark in head for mark in _UNUSUAL)
+    return end > 0 and not any(map(head.__contains__, _UNUSUAL))
 
 
 def _switch_to_h11(protocol: Any) -> H11Protocol:

@@ -1,23 +1,28 @@
 """Rewrites HTTP responses: binary outputs on request, and rejections with an example."""
 
 import gzip
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, TypeAlias
 
 import orjson
 
 from sluice_serving.binary_tensors import pack_tensor
-from sluice_serving.errors import MAX_PROBLEMS, RequestProblem, format_problems
+from sluice_serving.errors import format_problems
 from sluice_serving.json_rows import BodyFormat
 from sluice_serving.plain_tensors import BINARY_SIZE
 from sluice_serving.request_body import JSON_LENGTH_HEADER, Document
+from sluice_serving.v2_schema import list_field_problems
 
 Message: TypeAlias = dict[str, Any]
 Send: TypeAlias = Callable[[Message], Awaitable[None]]
+Scope: TypeAlias = dict[str, Any]
+Receive: TypeAlias = Callable[[], Awaitable[Message]]
+App: TypeAlias = Callable[[Scope, Receive, Send], Awaitable[None]]
 FindExamples: TypeAlias = Callable[[], Awaitable[Mapping[BodyFormat, Any]]]
 JSON = b"application/json"
 RETRY_SECONDS = b"1"
+_UNPROCESSED = frozenset({HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE})
 
 
 class ResponseSender:
@@ -58,7 +63,9 @@ class ResponseSender:
         """Send a JSON response, unless a response has already started."""
         if not self._begun:
             start = {"type": "http.response.start", "status": int(status), "headers": []}
-            await self._send_whole(start, orjson.dumps(document), {b"content-type": JSON})
+            await self._send_whole(
+                _add_retry_after(start), orjson.dumps(document), {b"content-type": JSON}
+            )
 
     async def _add_example(self, error: Document) -> Document:
         """Add a valid body in the format that the client used."""
@@ -81,8 +88,8 @@ class ResponseSender:
             changes = {b"content-type": kind, JSON_LENGTH_HEADER.encode(): length}
             await self._send_whole(start, body, changes)
             return
-        if isinstance(document.get("detail"), list):
-            document = {"error": _format_validation_errors(document["detail"])}
+        if isinstance(document.get("detail"), list):  # FastAPI would echo the request
+            document = {"error": format_problems(list_field_problems(document["detail"]))}
         await self._send_whole(start, orjson.dumps(await self._add_example(document)), {})
 
     async def _send_whole(
@@ -94,8 +101,8 @@ class ResponseSender:
 
 
 def _add_retry_after(message: Message) -> Message:
-    """Add a Retry-After header to a 503 response."""
-    if message.get("status") != HTTPStatus.SERVICE_UNAVAILABLE:
+    """Add a Retry-After header to the response for a request that reached no model."""
+    if message.get("status") not in _UNPROCESSED:
         return message
     return message | {"headers": [*message["headers"], (b"retry-after", RETRY_SECONDS)]}
 
@@ -111,6 +118,8 @@ def rewrite_headers(
 
 def _wants_binary(document: Document) -> bool:
     """Return whether any output is requested as binary data."""
+    if "parameters" not in document and "outputs" not in document:
+        return False
     return _is_binary_by_default(document) or any(_find_binary_outputs(document).values())
 
 
@@ -142,14 +151,3 @@ def _encode_binary(answer: Document, request: Document) -> tuple[bytes, int]:
             tensors.append(raw)
     head = orjson.dumps(answer)
     return b"".join([head, *tensors]), len(head)
-
-
-def _format_validation_errors(details: Sequence[Mapping[str, Any]]) -> str:
-    """Format FastAPI's validation errors without echoing the request."""
-    return format_problems(list(_to_problems(details)))
-
-
-def _to_problems(details: Sequence[Mapping[str, Any]]) -> Iterator[RequestProblem]:
-    for detail in details[: MAX_PROBLEMS + 1]:
-        place = ".".join(str(part) for part in detail["loc"] if part != "body")
-        yield RequestProblem(field=place or "body", text=str(detail["msg"]), code="InvalidField")

@@ -18,6 +18,7 @@ from sluice_package.portable.problems import MAX_PROBLEMS, format_names
 from sluice_package.portable.table_parser import NO_ROWS, TableParser
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.limits import check_rows
 from sluice_serving.text import format_value
 
 MAX_INPUTS = 25_000
@@ -215,22 +216,28 @@ def _join_tables(field: str, tables: list[Any]) -> list[Any]:
         if not _is_table(table):
             text = f"item {place} is not a table like item 0; send an object for each row"
             raise _reject(field, text, "InvalidShape")
-        records += table if type(table) is list else _list_records(f"{field}[{place}]", table)
+        records += (
+            table
+            if type(table) is list
+            else _list_records(f"{field}[{place}]", table, len(records))
+        )
     return records
 
 
-def _list_records(field: str, columns: dict[str, Any]) -> list[dict[str, Any]]:
+def _list_records(field: str, columns: dict[str, Any], before: int) -> list[dict[str, Any]]:
     """Transpose columns that are lists, or objects with a value for each row label."""
     labels = [one.keys() if type(one) is dict else range(len(one)) for one in columns.values()]
     if any(one != labels[0] for one in labels):
         text = "its columns have different rows; send one value per row in each column"
         raise _reject(field, text, "ShapeMismatch")
+    check_rows(before + len(labels[0]))
     return [{name: one[row] for name, one in columns.items()} for row in labels[0]]
 
 
 def _read_rows(field: str, rows: list[Any]) -> JsonRows:
     if not rows:
         raise _reject(field, NO_ROWS, "NoRows")
+    check_rows(len(rows))
     kinds = set(map(type, rows))
     if kinds == {dict}:
         return RecordRows(rows)

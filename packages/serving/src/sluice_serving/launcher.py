@@ -1,22 +1,28 @@
-"""`python -m sluice_serving.launcher start FOLDER` is like `mlserver start`, but starts sooner."""
+"""`python -m sluice_serving.launcher start FOLDER` serves one model over HTTP."""
 
-import gc
+import argparse
+import logging
 import sys
-from types import ModuleType
+from pathlib import Path
 
-IMPORT_OBJECTS = 50_000
-"""The garbage collection threshold until the runtime sets its own. Imports leave little garbage."""
+import uvloop
+
+from sluice_serving.asgi.server import serve
+from sluice_serving.errors import HttpError, SettingsError
 
 
 def main() -> None:
-    """Run MLServer's command line without `mlserver infer`, whose client is slow to import."""
-    gc.set_threshold(IMPORT_OBJECTS)
-    client = ModuleType("mlserver.batch_processing")
-    vars(client).update(process_batch=None, CHOICES_TRANSPORT=["rest"])
-    sys.modules[client.__name__] = client
-    from mlserver.cli import main as run_mlserver  # noqa: PLC0415 - imports the client
-
-    run_mlserver()
+    """Run the server until it receives SIGTERM or SIGINT."""
+    parser = argparse.ArgumentParser(description="Serve one model package over HTTP.")
+    parser.add_argument("command", choices=["start"])
+    parser.add_argument("folder", type=Path, help="has settings.json and model-settings.json")
+    folder = parser.parse_args().folder
+    logging.basicConfig(format="%(asctime)s %(levelname)s - %(message)s", stream=sys.stdout)
+    logging.getLogger("mlserver.sluice").setLevel(logging.INFO)
+    try:
+        uvloop.run(serve(folder))
+    except (SettingsError, HttpError) as error:
+        sys.exit(f"error: {error}")
 
 
 if __name__ == "__main__":

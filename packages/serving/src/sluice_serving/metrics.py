@@ -1,4 +1,4 @@
-"""The Prometheus metrics of a revision, served by MLServer's metrics endpoint.
+"""The Prometheus metrics of a revision.
 
 They have their own module because MLServer reloads the module of a runtime, and a metric can be
 registered only once.

@@ -1,4 +1,4 @@
-"""ASGI middleware that validates HTTP requests before MLServer handles them.
+"""ASGI middleware that validates HTTP requests before either server routes them.
 
 An invalid request must never look like a model failure, because gates count 5xx responses. Client
 errors therefore get a 4xx response with a one-line message.
@@ -9,9 +9,8 @@ import logging
 import os
 import re
 import time
-import zlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, partial
 from http import HTTPStatus
@@ -20,12 +19,28 @@ from weakref import WeakValueDictionary
 
 import orjson
 
-from sluice_serving.body_limit import BODY_BYTES, read_body_limit
 from sluice_serving.caller_guard import find_refusal
-from sluice_serving.errors import OUT_OF_MEMORY
-from sluice_serving.http_response import JSON, Message, ResponseSender, Send, rewrite_headers
+from sluice_serving.errors import OUT_OF_MEMORY, HttpError
+from sluice_serving.http_body import (
+    MAX_SMALL_BYTES,
+    BodyTooLargeError,
+    DisconnectedError,
+    decompress,
+    read_body,
+)
+from sluice_serving.http_response import (
+    App,
+    Message,
+    Receive,
+    ResponseSender,
+    Scope,
+    Send,
+    rewrite_headers,
+)
+from sluice_serving.limits import check_json_size, read_body_limit
+from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.record_batch import RecordBatch
-from sluice_serving.request_body import InvalidBodyError, RequestBody, parse_body
+from sluice_serving.request_body import InvalidBodyError, parse_body
 from sluice_serving.request_id import RECORDS_HEADER
 from sluice_serving.settings import is_under_seldon_v1
 from sluice_serving.text import format_value
@@ -33,42 +48,30 @@ from sluice_serving.trace import TraceLog
 
 ARRIVED_AT = ContextVar[float]("arrived_at")
 """The `time.perf_counter` value at which the current request's body was fully read."""
-MAX_SMALL_BYTES = 256 << 10
-TURN_SECONDS = 60.0
-"""The maximum time that a large request waits for earlier ones, whose model may hang."""
+MAX_TINY_BYTES = 4 << 10
+"""Even a full queue of such requests needs little memory."""
+SMALL_BYTES_PER_MODEL = 2 << 20
+HEADERS = "sluice.headers"
+"""The ASGI scope key of the decoded headers of an inference request."""
 BODY = "sluice.body"
 """The ASGI scope key of the parsed request, which avoids parsing it twice."""
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
-_MODEL_PATH = r"/v2/models/(?P<name>[^/]+)(/versions/(?P<version>[^/]+))?"
-_INFER_PATH = re.compile(rf"{_MODEL_PATH}/(infer|generate)(?P<stream>_stream)?")
-_OPENAPI_PATH = re.compile(rf"{_MODEL_PATH}(/infer)?/openapi\.json")
+MODEL_PATH = r"/v2/models/(?P<name>[^/]+)(/versions/(?P<version>[^/]+))?"
+_INFER_PATH = re.compile(rf"{MODEL_PATH}/(infer|generate)(?P<stream>_stream)?")
+_OPENAPI_PATH = re.compile(rf"{MODEL_PATH}(/infer)?/openapi\.json")
 """The gateway adds `/infer`, because the agent of Seldon Core 2.10 rejects all other paths."""
-_METADATA_PATH = re.compile(rf"({_MODEL_PATH})/infer")
+_METADATA_PATH = re.compile(rf"({MODEL_PATH})/infer")
 """A GET returns the model's metadata, whose standard path that agent rejects too."""
-MAX_MEMBERS = 16
-"""The maximum number of gzip members. Each one copies the rest of the body."""
-_ENCODINGS = {"gzip": 31, "deflate": 47}
-"""The supported content encodings and their zlib `wbits` values."""
 
-Scope: TypeAlias = dict[str, Any]
-Receive: TypeAlias = Callable[[], Awaitable[Message]]
-App: TypeAlias = Callable[[Scope, Receive, Send], Awaitable[None]]
 FindModel: TypeAlias = Callable[[str, str | None], Awaitable[Any]]
-"""Returns the model with a name and version, or None."""
-_turns = WeakValueDictionary[str, asyncio.Lock]()
+"""Returns the `ServedModel` with a name and version, or None."""
+# Another model's requests can use up these budgets, so their status does not count as a failure.
+_RECEIVED = MemoryBudget(64 << 20, HTTPStatus.TOO_MANY_REQUESTS)
+_PARSED = MemoryBudget(4 << 20, HTTPStatus.TOO_MANY_REQUESTS)
+"""In bytes of JSON, which takes 6 to 25 times as much memory when it is parsed."""
+_queues = WeakValueDictionary[tuple[str, bool], MemoryBudget]()
+_read_limit = cache(read_body_limit)
 _log = TraceLog(logging.getLogger("mlserver.sluice"))
-
-
-class HttpError(Exception):
-    """Ends a request with an HTTP status and a one-line message."""
-
-    def __init__(self, status: HTTPStatus, line: str) -> None:
-        super().__init__(line)
-        self.status = status
-
-
-class DisconnectedError(Exception):
-    """The client disconnected before the whole request was received."""
 
 
 async def handle_request(
@@ -137,30 +140,76 @@ async def _forward_request(
     if scope["method"] not in {"POST", "PUT", "PATCH"}:
         await app(scope, receive, sender.send)
         return
-    headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope["headers"]}
+    sent = reversed(scope["headers"])  # the first of repeated headers wins
+    headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in sent}
     if refusal := find_refusal(scope["path"], headers):
         raise HttpError(HTTPStatus.FORBIDDEN, refusal)
-    body = await _read_body(receive, headers)
+    with Share(_RECEIVED) as share:
+        body = await read_body(receive, headers, _read_limit(), share)
+        ARRIVED_AT.set(time.perf_counter())
+        handle = partial(_handle_body, app, scope, headers, sender, find_model)
+        if len(body) <= MAX_TINY_BYTES and "content-encoding" not in headers:
+            await handle(body)
+        else:
+            await _handle_in_turn(handle, scope["path"], body, headers.get("content-encoding", ""))
+
+
+async def _handle_in_turn(
+    handle: Callable[[bytes], Awaitable[None]], path: str, body: bytes, encoding: str
+) -> None:
+    """Let a body wait as it was sent, until there is memory to decompress and parse it."""
+    size = most = _read_limit()
+    with suppress(BodyTooLargeError):
+        body, encoding = decompress(body, encoding, min(most, MAX_SMALL_BYTES)), ""
+        size = len(body)
+    is_large = bool(encoding) or size > MAX_SMALL_BYTES
+    new = MemoryBudget(0 if is_large else SMALL_BYTES_PER_MODEL, HTTPStatus.SERVICE_UNAVAILABLE)
+    with Share(_queues.setdefault((path, is_large), new)) as turn, Share(_PARSED) as parsed:
+        await turn.take(size)
+        if is_large:
+            await parsed.take(size)
+        await handle(
+            await asyncio.to_thread(decompress, body, encoding, most) if encoding else body
+        )
+
+
+async def _handle_body(
+    app: App,
+    scope: Scope,
+    headers: dict[str, str],
+    sender: ResponseSender,
+    find_model: FindModel,
+    body: bytes,
+) -> None:
     asking = _INFER_PATH.fullmatch(scope["path"])
     if asking is None:
+        if scope["path"].startswith("/v2/repository/") and len(body) > MAX_SMALL_BYTES:
+            raise BodyTooLargeError(MAX_SMALL_BYTES)
         unpacked = scope | {"headers": rewrite_headers(scope["headers"], body, {})}
-        await app(unpacked, _replay_body(body), sender.send)
+        await app(unpacked, partial(_replay_body, [body]), sender.send)
         return
     if asking["stream"]:
         raise HttpError(
             HTTPStatus.UNPROCESSABLE_ENTITY, "streaming is not supported; use …/infer instead"
         )
-    if RECORDS_HEADER in headers and not _accepts_only_v2():
+    only_v2 = _accepts_only_v2()
+    if RECORDS_HEADER in headers and not only_v2:
         await _score_records(await find_model(asking["name"], asking["version"]), body, sender)
+        return
+    if len(body) <= MAX_SMALL_BYTES:
+        parsed = parse_body(body, headers, only_v2=only_v2)
     else:
-        await _parse_and_infer(app, scope, body, headers, sender)
+        parsed = await asyncio.to_thread(parse_body, body, headers, only_v2=only_v2)
+    sender.set_request(parsed.document, parsed.body_format)
+    await app(scope | {BODY: parsed, HEADERS: headers}, partial(_replay_body, [b"{"]), sender.send)
 
 
 async def _score_records(model: Any, body: bytes, sender: ResponseSender) -> None:
     """Respond with 207, which Seldon passes on without a retry, and counts under that code."""
-    if not hasattr(model, "score_records"):
+    if model is None:
         raise HttpError(HTTPStatus.NOT_FOUND, "this server has no Sluice model with that name")
     try:
+        check_json_size(body)
         batch = RecordBatch(**orjson.loads(body))
     except (TypeError, ValueError) as error:
         line = f"body: is not a batch of records: {format_value(str(error))}"
@@ -168,99 +217,7 @@ async def _score_records(model: Any, body: bytes, sender: ResponseSender) -> Non
     await sender.send_json(HTTPStatus.MULTI_STATUS, await model.score_records(batch))
 
 
-async def _parse_and_infer(
-    app: App, scope: Scope, body: bytes, headers: Mapping[str, str], sender: ResponseSender
-) -> None:
-    ARRIVED_AT.set(time.perf_counter())
-    asked = scope | {"headers": rewrite_headers(scope["headers"], body, {b"content-type": JSON})}
-    parse = partial(parse_body, body, headers, only_v2=_accepts_only_v2())
-    if len(body) <= MAX_SMALL_BYTES:
-        await _infer(app, asked, parse(), sender)
-        return
-    async with _take_turn(scope["path"]):
-        await _infer(app, asked, await asyncio.to_thread(parse), sender)
-
-
-async def _infer(app: App, scope: Scope, body: RequestBody, sender: ResponseSender) -> None:
-    sender.set_request(body.document, body.body_format)
-    await app(scope | {BODY: body}, _replay_body(b"{"), sender.send)
-
-
-@asynccontextmanager
-async def _take_turn(path: str) -> AsyncGenerator[None]:
-    """Queue large requests per model. As bytes, they need a sixth of their parsed size."""
-    turn, has_turn = _turns.setdefault(path, asyncio.Lock()), False
-    with suppress(TimeoutError):
-        async with asyncio.timeout(TURN_SECONDS):
-            has_turn = await turn.acquire()
-    try:
-        yield
-    finally:
-        if has_turn:
-            turn.release()
-
-
-def _replay_body(body: bytes) -> Receive:
-    messages = [{"type": "http.request", "body": body, "more_body": False}]
-
-    async def receive() -> Message:
-        return messages.pop() if messages else {"type": "http.disconnect"}
-
-    return receive
-
-
-async def _read_body(receive: Receive, headers: Mapping[str, str]) -> bytes:
-    """Read and decompress the body, rejecting it as soon as it exceeds the limit."""
-    most = read_body_limit()
-    announced = headers.get("content-length", "")
-    if announced.isdecimal():
-        _check_length(int(announced), most)
-    parts, length = [], 0
-    while True:
-        message = await receive()
-        if message["type"] == "http.disconnect":
-            raise DisconnectedError
-        parts.append(message.get("body", b""))
-        length += len(parts[-1])
-        _check_length(length, most)
-        if not message.get("more_body", False):
-            return _decompress(b"".join(parts), headers.get("content-encoding", ""), most)
-
-
-def _decompress(body: bytes, encoding: str, most: int) -> bytes:
-    form = encoding.strip().lower()
-    if form in {"", "identity"}:
-        return body
-    if form not in _ENCODINGS:
-        raise HttpError(
-            HTTPStatus.UNSUPPORTED_MEDIA_TYPE,
-            f"content-encoding is {format_value(encoding)}; send one of {', '.join(_ENCODINGS)},"
-            " or none",
-        )
-    text = bytearray()
-    for _ in range(MAX_MEMBERS):
-        unpacking = zlib.decompressobj(_ENCODINGS[form])
-        try:
-            text += unpacking.decompress(body, most - len(text) + 1)
-        except zlib.error as error:
-            raise HttpError(
-                HTTPStatus.BAD_REQUEST, f"body: is not valid {form}: {error}"
-            ) from error
-        _check_length(len(text), most)
-        if not unpacking.eof:
-            raise HttpError(HTTPStatus.BAD_REQUEST, f"body: the {form} data is truncated")
-        if not (body := unpacking.unused_data).strip(b"\0\r\n"):
-            return bytes(text)
-    raise HttpError(
-        HTTPStatus.BAD_REQUEST,
-        f"body: the {form} data has more than {MAX_MEMBERS} members; compress it as one stream",
-    )
-
-
-def _check_length(length: int, most: int) -> None:
-    if length > most:
-        raise HttpError(
-            HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
-            f"body: exceeds the limit of {most} bytes; send fewer rows per request, or increase"
-            f" {BODY_BYTES}",
-        )
+async def _replay_body(unread: list[bytes]) -> Message:
+    if not unread:
+        return {"type": "http.disconnect"}
+    return {"type": "http.request", "body": unread.pop(), "more_body": False}

@@ -1,13 +1,12 @@
-"""Request handling for a loaded model, independent of MLServer's life cycle."""
+"""Request handling for a loaded model, independent of its server."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 from unicodedata import category
 
-from mlserver.types import InferenceRequest, InferenceResponse
 from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.objective import Objective, read_objective
@@ -25,9 +24,10 @@ from sluice_serving.errors import (
 )
 from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.input_histogram import InputHistogram
+from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import RequestMetrics, register_histogram
 from sluice_serving.model_loader import format_exception, format_versions
-from sluice_serving.output_guard import OUTPUTS_HEADER, CheckedAnswer, OutputGuard
+from sluice_serving.output_guard import OUTPUTS_HEADER, OutputGuard
 from sluice_serving.predictor import (
     Predictions,
     build_target,
@@ -41,17 +41,17 @@ from sluice_serving.request_id import (
     PREVIEW,
     REQUEST_ID_HEADER,
     RequestIdentity,
-    decode_header,
     identify_request,
 )
 from sluice_serving.request_parser import RequestParser
-from sluice_serving.response import build_output, build_parameters, build_response
+from sluice_serving.response import build_output, build_outputs, build_parameters
 from sluice_serving.row_subjects import SubjectFinder
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.served_features import UNKNOWN_ENTITY, ServedFeatures
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import format_value
 from sluice_serving.traffic_recorder import TrafficRecorder
+from sluice_serving.v2_schema import validate_v2
 
 MAX_ID_BYTES = 512
 """The longest request ID that every ledger backend can store as a key."""
@@ -147,7 +147,7 @@ class ModelService:
         """Whether the model runs in ONNX Runtime, without any code from the package."""
         return self.predictor.engine == "onnx"
 
-    def handle(self, request: InferenceRequest, model_name: str) -> InferenceResponse:
+    def handle(self, request: Request) -> Response:
         """Set the request's ID, run the model, record the result and return the response.
 
         Raises:
@@ -155,9 +155,9 @@ class ModelService:
             FailedModelError: The prediction failed.
         """
         identity = read_identity(request)
-        return self.respond(request, identity, self.predict(request, identity), model_name)
+        return self.respond(request, identity, self.predict(request, identity))
 
-    def read_inputs(self, request: InferenceRequest, identity: RequestIdentity) -> CompletedInputs:
+    def read_inputs(self, request: Request, identity: RequestIdentity) -> CompletedInputs:
         """Validate the request and look up its features, if any. This may wait for the store.
 
         Raises:
@@ -177,7 +177,7 @@ class ModelService:
 
     def predict(
         self,
-        request: InferenceRequest,
+        request: Request,
         identity: RequestIdentity,
         inputs: CompletedInputs | None = None,
     ) -> PredictedRows:
@@ -204,10 +204,8 @@ class ModelService:
         answer = predict_columns(self.predictor, columns)
         return PredictedRows(columns, answer, segments, features, subjects)
 
-    def respond(
-        self, request: InferenceRequest, identity: RequestIdentity, rows: PredictedRows, name: str
-    ) -> InferenceResponse:
-        """Record the unmodified predictions, and build the response of the model `name`.
+    def respond(self, request: Request, identity: RequestIdentity, rows: PredictedRows) -> Response:
+        """Record the unmodified predictions, and build the response.
 
         Raises:
             MissedDeadlineError: The gateway's deadline has passed.
@@ -215,24 +213,26 @@ class ModelService:
         _check_deadline(identity)
         if not identity.fallback:
             self._record(identity, rows)
-        checked = CheckedAnswer(answer=rows.answer)
-        if spec := read_headers(request).get(OUTPUTS_HEADER):
-            checked = self.guard.check(rows.answer, spec, counted=not identity.fallback)
-        response = build_response(checked.answer, name, self.predictor.datatype, request.outputs)
-        marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
+        answer, marks, problem = rows.answer, [], ""
+        if spec := request.headers.get(OUTPUTS_HEADER):
+            checked = self.guard.check(answer, spec, counted=not identity.fallback)
+            answer, problem = checked.answer, checked.problem
+            marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
+        outputs = build_outputs(answer, self.predictor.datatype, request.outputs)
+        if request.outputs:  # an unknown name is no error, because another revision may have it
+            outputs = [one for one in outputs if one.name in request.outputs] or outputs
         lookup = {}
         if rows.features is not None:
             marks.append(build_output(UNKNOWN_ENTITY, "BOOL", rows.features.mark_unknown()))
             lookup = rows.features.describe()
-        response.outputs = _select_outputs(response.outputs, request.outputs) + marks
-        response.parameters = build_parameters(
+        parameters = build_parameters(
             revision=self.settings.revision,
             digest=self.digest,
             fallback=identity.fallback.removeprefix(PREVIEW),
-            outputs_problem=checked.problem,
+            outputs_problem=problem,
             **lookup,
         )
-        return response
+        return Response(str(identity.request_id), outputs + marks, parameters)
 
     def close(self) -> None:
         """Flush predictions to the spool and summaries to the ledger."""
@@ -274,8 +274,7 @@ def find_working_example(
     for turn in range(MAX_EXAMPLES):
         inputs = build_example_inputs(package.contract, package.profile, turn)
         try:
-            request = InferenceRequest.model_validate({"inputs": inputs})
-            predict_columns(predictor, parser.parse_columns(request.inputs))
+            predict_columns(predictor, parser.parse_columns(validate_v2({"inputs": inputs})))
         except FailedModelError as error:
             failures.append(error)
         except RejectedRequestError:
@@ -300,13 +299,13 @@ def _replace_features_with_keys(
     return [working.get(tensor["name"], tensor) for tensor in sent]
 
 
-def read_identity(request: InferenceRequest) -> RequestIdentity:
+def read_identity(request: Request) -> RequestIdentity:
     """Return the identity of a request, and set its ID.
 
     Raises:
         RejectedRequestError: The ID cannot be stored.
     """
-    identity = identify_request(request.id, read_headers(request))
+    identity = identify_request(request.id, request.headers)
     check_request_id(
         identity.request_id, REQUEST_ID_HEADER if identity.request_id != request.id else "id"
     )
@@ -340,24 +339,7 @@ def check_request_id(request_id: str, field: str) -> None:
         )
 
 
-def _select_outputs(outputs: list[Any], asked: Sequence[Any] | None) -> list[Any]:
-    """Return the requested outputs, or all of them if the model has none of those names.
-
-    Unknown names are not an error, because another revision may have such an output.
-    """
-    names = {one.name for one in asked or ()}
-    return [output for output in outputs if output.name in names] or outputs
-
-
-def read_headers(request: InferenceRequest) -> Mapping[str, Any]:
-    """Return the HTTP headers or the gRPC metadata of a request."""
-    headers: Mapping[str, Any] = (request.parameters and request.parameters.headers) or {}
-    sent = headers.get(REQUEST_ID_HEADER)
-    return headers if sent is None else {**headers, REQUEST_ID_HEADER: decode_header(str(sent))}
-
-
-def drop_gateway_headers(request: InferenceRequest) -> None:
+def drop_gateway_headers(request: Request) -> None:
     """Remove gateway headers, which a direct client could use to cause or hide failures."""
-    if request.parameters and request.parameters.headers:
-        for name in (DEADLINE_HEADER, FALLBACK_HEADER, OUTPUTS_HEADER):
-            request.parameters.headers.pop(name, None)
+    trusted = {DEADLINE_HEADER, FALLBACK_HEADER, OUTPUTS_HEADER}
+    request.headers = {name: one for name, one in request.headers.items() if name not in trusted}

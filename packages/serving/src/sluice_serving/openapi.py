@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
-from mlserver.types import Datatype, MetadataTensor
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, ColumnType
 from sluice_package.views import PackagedViews
@@ -16,7 +15,7 @@ from sluice_serving.request_id import (
     SUBJECT_HEADER,
     USER_HEADER,
 )
-from sluice_serving.response import PREDICTION
+from sluice_serving.response import PREDICTION, TensorMetadata
 from sluice_serving.served_features import UNKNOWN_ENTITY
 from sluice_serving.settings import RuntimeSettings
 
@@ -45,7 +44,7 @@ _HEADERS = {
 def build_openapi(
     settings: RuntimeSettings,
     contract: Contract,
-    outputs: Sequence[MetadataTensor],
+    outputs: Sequence[TensorMetadata],
     examples: Mapping[BodyFormat, Any],
     views: PackagedViews | None = None,
 ) -> Json:
@@ -53,7 +52,7 @@ def build_openapi(
     name = settings.deployment
     requests = _describe_requests(contract.input.columns, views.time if views else None)
     if views is not None:
-        mark = MetadataTensor(name=UNKNOWN_ENTITY, datatype=Datatype.BOOL, shape=[-1])
+        mark = TensorMetadata(name=UNKNOWN_ENTITY, datatype="BOOL", shape=[-1])
         outputs = [*outputs, mark]
     operations = {
         f"/v2/models/{name}/infer": _describe_operation(
@@ -166,9 +165,9 @@ def _describe_requests(columns: Sequence[Column], time: Column | None) -> Json:
     }
 
 
-def _describe_responses(outputs: Sequence[MetadataTensor]) -> Json:
+def _describe_responses(outputs: Sequence[TensorMetadata]) -> Json:
     """Only the predictions are required, because a default fallback response has no more."""
-    others = {one.name: {"type": _OUTPUT_TYPES[Datatype(one.datatype).value]} for one in outputs}
+    others = {one["name"]: {"type": _OUTPUT_TYPES[one["datatype"]]} for one in outputs}
     prediction = others.pop(PREDICTION)
     common = dict.fromkeys(("id", "revision", "digest", "fallback"), _STRING)
     lists = {name: _array(one) for name, one in others.items()}

@@ -17,7 +17,7 @@ _FIRST = itemgetter(0)
 
 @dataclass(slots=True)
 class PlainTensor:
-    """An input that is ten times cheaper than MLServer's type. Not frozen, for speed."""
+    """One input. Not frozen, for speed."""
 
     name: str
     shape: list[int]
@@ -26,7 +26,7 @@ class PlainTensor:
 
 
 class PlainTensors:
-    """Inputs that MLServer's validation would neither reject nor change."""
+    """Inputs that `validate_v2` would neither reject nor change."""
 
     __slots__ = ("data", "datatypes", "names", "rows", "shapes")
 

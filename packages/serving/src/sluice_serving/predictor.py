@@ -1,8 +1,7 @@
 """Wraps the package's predictor so that it raises serving errors."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-import pandas as pd
 from sluice_ledger.records import Target
 from sluice_package import predictor
 from sluice_package.contract import Contract
@@ -13,6 +12,9 @@ from sluice_package.predictor import BasePredictor, NoAnswerError, Predictions, 
 from typing_extensions import override
 
 from sluice_serving.errors import FailedModelError, RefusedPackageError
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 __all__ = [
     "Predictions",
@@ -45,7 +47,7 @@ class Predictor(predictor.Predictor):
         return build_target(self, self._contract, deployment, revision)
 
     @override
-    def predict(self, frame: pd.DataFrame) -> Predictions:
+    def predict(self, frame: "pd.DataFrame") -> Predictions:
         """Return the predictions for a data frame.
 
         Raises:

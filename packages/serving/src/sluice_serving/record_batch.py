@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Any, NamedTuple, TypeVar
 
-from mlserver.types import InferenceRequest
 from sluice_ledger.records import canonical_text
 
 from sluice_serving.errors import (
@@ -22,6 +21,7 @@ from sluice_serving.errors import (
     format_problems,
 )
 from sluice_serving.feature_lookup import CompletedInputs
+from sluice_serving.limits import check_rows
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.output_guard import CheckedAnswer
@@ -31,6 +31,7 @@ from sluice_serving.request_parser import Inputs
 from sluice_serving.response import CONFIDENCE, LOWER, PREDICTION, UPPER
 from sluice_serving.served_features import UNKNOWN_ENTITY
 from sluice_serving.stream_rows import StreamRows
+from sluice_serving.v2_schema import validate_v2
 
 FAN_OUT = 8
 """Rows that fail together are tried again in this many parts. Two would take twice as many calls
@@ -52,6 +53,12 @@ class RecordBatch:
     """`spec.outputs` as JSON."""
 
     def __post_init__(self) -> None:
+        if {type(self.records), type(self.ids), type(self.subjects)} != {list}:
+            raise ValueError("records, ids and subjects must be lists")
+        texts = (self.outputs, *self.ids, *(one for one in self.subjects if one is not None))
+        if set(map(type, texts)) != {str} or type(self.mirrored) is not bool:
+            raise ValueError("ids, subjects and outputs must be strings, and mirrored a boolean")
+        check_rows(len(self.records))
         if not len(self.records) == len(self.ids) == len(self.subjects):
             raise ValueError("records, ids and subjects differ in length")
         if not {dict}.issuperset(map(type, self.records)):
@@ -157,9 +164,9 @@ class BatchScorer:
         """Predict the example that worked at startup. If it fails too, the model is broken."""
         if not self._service.example:
             return
-        request = InferenceRequest.model_validate({"inputs": self._service.example})
+        inputs = validate_v2({"inputs": self._service.example})
         try:
-            columns = self._complete(request.inputs).columns
+            columns = self._complete(inputs).columns
         except RejectedRequestError:
             pass  # the store does not have the example's key
         else:

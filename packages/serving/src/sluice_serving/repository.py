@@ -24,9 +24,9 @@ from pydantic import BaseModel, Field, ValidationError
 from sluice_package.digest import MANIFEST
 from sluice_package.layout import SERVER_SETTINGS
 
-from sluice_serving.body_limit import limit_grpc_messages
+from sluice_serving.adapter.grpc_limit import limit_grpc_messages
+from sluice_serving.adapter.repeated_loads import skip_repeated_loads
 from sluice_serving.errors import SettingsError
-from sluice_serving.repeated_loads import skip_repeated_loads
 from sluice_serving.settings import RuntimeSettings, read_environment
 
 Models: TypeAlias = list[ModelSettings]

@@ -1,7 +1,6 @@
 """Parses a request body, or reports its problem in one line.
 
-MLServer echoes an invalid body in its error response, which takes seconds for a large one. The
-structure is therefore validated here first, in linear time.
+Validation takes linear time, and an error never echoes the body.
 """
 
 import re
@@ -10,24 +9,32 @@ from typing import Any, NamedTuple, TypeAlias
 
 import orjson
 
-from sluice_serving.binary_tensors import DATATYPES, InvalidBytesError, unpack_tensor
+from sluice_serving.binary_tensors import (
+    DATATYPES,
+    MAX_DIMENSIONS,
+    InvalidBytesError,
+    count_values,
+    unpack_tensor,
+)
 from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.json_parts import load_request
 from sluice_serving.json_rows import (
     ENVELOPES,
     MAX_INPUTS,
     BodyFormat,
-    JsonRows,
     detect_format,
     read_json_rows,
 )
+from sluice_serving.limits import check_json_size, check_values
+from sluice_serving.messages import Request
 from sluice_serving.plain_tensors import BINARY_SIZE, PlainTensors, read_plain_tensors
+from sluice_serving.request_parser import Inputs
 from sluice_serving.response import PREDICTION
 from sluice_serving.text import format_value
+from sluice_serving.v2_schema import validate_v2
 
 JSON_LENGTH_HEADER = "inference-header-content-length"
 """The header that gives the length of the JSON part of the body. Binary tensors follow it."""
-MAX_DIMENSIONS = 8
 _JSON = "application/json"
 _ACCEPTED_TYPES = frozenset({"", _JSON, "application/octet-stream"})
 _NAN = re.compile(rb'(?:"(?:[^"\\]++|\\.)*+"?|[^"N]++){1,1000}+|(NaN)', re.DOTALL)
@@ -41,9 +48,14 @@ class RequestBody(NamedTuple):
 
     document: Document
     """The V2 request. For other formats, it has no inputs."""
-    tensors: PlainTensors | JsonRows | None
-    """The inputs, unless they are tensors that MLServer's validation might reject or change."""
+    tensors: Inputs
     body_format: BodyFormat = BodyFormat.V2
+
+    def to_request(self, headers: Mapping[str, str]) -> Request:
+        """Return the request for the model."""
+        outputs = self.document.get("outputs")
+        names = [one["name"] for one in outputs] if outputs else ()
+        return Request(self.tensors, headers, self.document.get("id"), names)
 
 
 class InvalidBodyError(RejectedRequestError):
@@ -67,17 +79,19 @@ def parse_body(body: bytes, headers: Mapping[str, str], *, only_v2: bool = False
         if length is None:
             _check_content_type(headers.get("content-type", ""))
         head = len(body) if length is None else _read_json_length(length, len(body))
-        document = _parse_json(body[:head], only_v2=only_v2)
+        text = body[:head]
+        values = check_json_size(text)
+        document = _parse_json(text, only_v2=only_v2)
         body_format = BodyFormat.V2 if only_v2 else detect_format(document)
         if body_format is BodyFormat.V2:
-            return _read_v2(document, body[head:])
+            return _read_v2(document, body[head:], values)
         return _read_plain_json(document, body_format)
     except RejectedRequestError as error:
         raise InvalidBodyError(error, body_format) from None
 
 
 def _read_json_length(length: str, body_bytes: int) -> int:
-    head = int(length) if length.isascii() and length.isdigit() else -1
+    head = int(length) if re.fullmatch("[0-9]{1,20}", length) else -1
     if not 0 < head <= body_bytes:
         raise _rejected_error(
             JSON_LENGTH_HEADER,
@@ -92,7 +106,7 @@ def _read_plain_json(sent: Any, body_format: BodyFormat) -> RequestBody:
     """Only an envelope has an `id` and `outputs`. In a record, they may be columns."""
     rows = read_json_rows(sent, body_format)
     document: Document = {"inputs": []}
-    if body_format in ENVELOPES:
+    if body_format in ENVELOPES and ("id" in sent or "outputs" in sent):
         document |= {key: sent[key] for key in ("id", "outputs") if key in sent}
         if problem := next(_find_problems(document), None):
             raise RejectedRequestError([problem])
@@ -101,14 +115,24 @@ def _read_plain_json(sent: Any, body_format: BodyFormat) -> RequestBody:
     return RequestBody(document, rows, body_format)
 
 
-def _read_v2(document: Any, raw: bytes) -> RequestBody:
+def _read_v2(document: Any, raw: bytes, json_values: int) -> RequestBody:
     tensors = None if raw else _read_plain_tensors(document, has_binary_data=False)
     problem = next(_find_problems(document if tensors is None else document | {"inputs": []}), None)
     if problem is not None:
         raise RejectedRequestError([problem])
     if tensors is None:
+        binary = (
+            one
+            for one in document["inputs"]
+            if raw and BINARY_SIZE in (one.get("parameters") or ())
+        )
+        check_values(json_values + sum(count_values(one["shape"]) for one in binary))
         _fill_binary_data(document["inputs"], raw)
         tensors = _read_plain_tensors(document, has_binary_data=True)
+    if tensors is None:
+        return RequestBody(document, validate_v2(document))
+    if "parameters" in document or "outputs" in document:
+        validate_v2(document | {"inputs": []})
     return RequestBody(document, tensors)
 
 
@@ -157,7 +181,7 @@ def _parse_with_nan(text: bytes) -> Any:
 
 
 def _find_problems(document: Any) -> Iterator[RequestProblem]:
-    """Yield the problems for which MLServer would reject the document."""
+    """Yield the problems in the structure of a V2 request."""
     if not isinstance(document, dict):
         yield RequestProblem(
             field="body", text='is not an object; send {"inputs": […]}', code="InvalidBody"

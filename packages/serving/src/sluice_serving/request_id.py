@@ -60,7 +60,9 @@ def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> Request
         RejectedRequestError: The ID is too long.
     """
     sent = body_id if not isinstance(body_id, GeneratedRequestId) else None
-    request_id = sent or str(headers.get(REQUEST_ID_HEADER) or body_id or generate_request_id())
+    request_id = sent or decode_header(
+        str(headers.get(REQUEST_ID_HEADER) or body_id or generate_request_id())
+    )
     if len(request_id) > MAX_ID_LENGTH:
         text = f"has {len(request_id)} characters; send at most {MAX_ID_LENGTH}"
         raise RejectedRequestError(

@@ -1,9 +1,8 @@
 """Converts the tensors or rows of a request to a table, or reports all of its problems."""
 
 from collections.abc import Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
-import pandas as pd
 from sluice_package.contract import Contract
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.portable.columns import Columns
@@ -17,6 +16,9 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.json_rows import JsonRows
 from sluice_serving.plain_tensors import PlainTensors
 from sluice_serving.text import format_value
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 _INTEGERS = ("INT8", "INT16", "INT32", "INT64", "UINT8", "UINT16", "UINT32", "UINT64")
 _FLOATS = ("FP16", "FP32", "FP64")
@@ -55,7 +57,7 @@ class RequestParser:
         self._names = list(self._types)
         self._fitting = {(name, one) for name, some in self._datatypes.items() for one in some}
 
-    def parse(self, tensors: Tensors) -> pd.DataFrame:
+    def parse(self, tensors: Tensors) -> "pd.DataFrame":
         """Return the inputs as a data frame, in contract order.
 
         Raises:
@@ -126,8 +128,10 @@ class RequestParser:
         return values
 
 
-def to_frame(columns: Columns) -> pd.DataFrame:
+def to_frame(columns: Columns) -> "pd.DataFrame":
     """Wrap the columns in a data frame without copying them."""
+    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+
     return pd.DataFrame(dict(columns), copy=False)
 
 

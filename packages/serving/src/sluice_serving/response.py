@@ -1,20 +1,14 @@
-"""Builds V2 responses from predictions."""
+"""Builds the outputs of a response, and the metadata of a model."""
 
 import json
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, TypedDict
 
-from mlserver.types import (
-    Datatype,
-    InferenceResponse,
-    MetadataTensor,
-    Parameters,
-    RequestOutput,
-    ResponseOutput,
-)
 from sluice_package.contract import Contract
 from sluice_package.predictor import BasePredictor, Predictions
 from sluice_package.schema import Column, ColumnType
+
+from sluice_serving.messages import Output
 
 PREDICTION = "prediction"
 CONFIDENCE = "confidence"
@@ -22,21 +16,26 @@ LOWER = "lower"
 UPPER = "upper"
 PROBABILITIES = "probabilities"
 _DATATYPES = {
-    ColumnType.INTEGER: Datatype.INT64,
-    ColumnType.FLOAT: Datatype.FP64,
-    ColumnType.STRING: Datatype.BYTES,
-    ColumnType.BOOLEAN: Datatype.BOOL,
-    ColumnType.TIMESTAMP: Datatype.BYTES,
+    ColumnType.INTEGER: "INT64",
+    ColumnType.FLOAT: "FP64",
+    ColumnType.STRING: "BYTES",
+    ColumnType.BOOLEAN: "BOOL",
+    ColumnType.TIMESTAMP: "BYTES",
 }
 
 
-def build_response(
-    predicted: Predictions,
-    model_name: str,
-    datatype: str,
-    requested: Sequence[RequestOutput] | None = None,
-) -> InferenceResponse:
-    """Build a response with `prediction` and any `confidence`, `lower` and `upper` outputs.
+class TensorMetadata(TypedDict):
+    """An input or output in the V2 metadata."""
+
+    name: str
+    datatype: str
+    shape: list[int]
+
+
+def build_outputs(
+    predicted: Predictions, datatype: str, requested: Sequence[str] = ()
+) -> list[Output]:
+    """Build `prediction` and any `confidence`, `lower` and `upper` outputs.
 
     `probabilities` is added if it is requested and the model provides it.
     """
@@ -46,10 +45,9 @@ def build_response(
     outputs = [build_output(PREDICTION, datatype, predictions)]
     further = {CONFIDENCE: predicted.confidences, LOWER: predicted.lower, UPPER: predicted.upper}
     outputs += [build_output(n, "FP64", v) for n, v in further.items() if v is not None]
-    is_requested = any(output.name == PROBABILITIES for output in requested or ())
-    if is_requested and predicted.probabilities is not None:
+    if PROBABILITIES in requested and predicted.probabilities is not None:
         outputs.append(
-            ResponseOutput(
+            Output(
                 name=PROBABILITIES,
                 shape=list(predicted.probabilities.shape),
                 datatype="FP64",
@@ -58,38 +56,38 @@ def build_response(
                 data=predicted.probabilities.ravel().tolist(),
             )
         )
-    return InferenceResponse(model_name=model_name, outputs=outputs)
+    return outputs
 
 
-def build_output(name: str, datatype: str, values: list[Any]) -> ResponseOutput:
+def build_output(name: str, datatype: str, values: list[Any]) -> Output:
     """Build an output tensor with one value per row."""
-    return ResponseOutput(name=name, shape=[len(values)], datatype=datatype, data=values)
+    return Output(name, [len(values)], datatype, values)
 
 
-def describe_inputs(contract: Contract) -> list[MetadataTensor]:
+def describe_inputs(contract: Contract) -> list[TensorMetadata]:
     """Return the input metadata for `GET /v2/models/<name>`."""
     return [
-        MetadataTensor(name=column.name, datatype=_DATATYPES[column.type], shape=[-1])
+        TensorMetadata(name=column.name, datatype=_DATATYPES[column.type], shape=[-1])
         for column in contract.input.columns
     ]
 
 
 def describe_lookup(columns: Sequence[Column], time: Column | None) -> dict[str, str]:
     """Return the metadata parameters that name the looked-up inputs and the time field."""
-    datatypes = {column.name: _DATATYPES[column.type].value for column in columns}
+    datatypes = {column.name: _DATATYPES[column.type] for column in columns}
     return {"looked_up": json.dumps(datatypes), "time_input": time.name if time else ""}
 
 
-def describe_outputs(predictor: BasePredictor) -> list[MetadataTensor]:
+def describe_outputs(predictor: BasePredictor) -> list[TensorMetadata]:
     """Return the output metadata for `GET /v2/models/<name>`."""
     further = [CONFIDENCE] if predictor.has_confidence else []
     further += [LOWER, UPPER] if predictor.has_interval else []
     return [
-        MetadataTensor(name=PREDICTION, datatype=Datatype(predictor.datatype), shape=[-1]),
-        *(MetadataTensor(name=name, datatype=Datatype.FP64, shape=[-1]) for name in further),
+        TensorMetadata(name=PREDICTION, datatype=predictor.datatype, shape=[-1]),
+        *(TensorMetadata(name=name, datatype="FP64", shape=[-1]) for name in further),
     ]
 
 
-def build_parameters(**values: str) -> Parameters:
+def build_parameters(**values: str) -> dict[str, str]:
     """Build response parameters, omitting empty values."""
-    return Parameters(**{name: value for name, value in values.items() if value})
+    return {name: value for name, value in values.items() if value}

@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from math import ceil, inf
 
-from mlserver.types import InferenceRequest
-
 from sluice_serving.errors import FeaturesUnavailableError, MissedDeadlineError
 from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
+from sluice_serving.limits import check_rows
+from sluice_serving.messages import Request
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.model_threads import ModelThreads, shield_quietly
 from sluice_serving.record_batch import BatchScorer, RecordBatch, ScoredBatch
@@ -48,7 +48,7 @@ class Scheduler:
         seconds = max(self._small.stuck_seconds, self._large.stuck_seconds)
         return seconds > STUCK_TIMEOUTS * self._service.settings.timeout_seconds
 
-    async def predict(self, request: InferenceRequest, identity: RequestIdentity) -> PredictedRows:
+    async def predict(self, request: Request, identity: RequestIdentity) -> PredictedRows:
         """Run `ModelService.predict`, in a thread unless it is a small, compiled call.
 
         Raises:
@@ -58,6 +58,8 @@ class Scheduler:
         service = self._service
         rows = service.parser.count_rows(request.inputs)
         is_small = rows <= MAX_SMALL_ROWS and rows * len(request.inputs) <= MAX_SMALL_VALUES
+        if not is_small:
+            check_rows(rows, len(service.contract.classes))
         inputs = None
         if service.lookup is not None:
             inputs = await self._look_up(service.lookup, request, identity, rows)
@@ -108,7 +110,7 @@ class Scheduler:
         self._lookups.shutdown(wait=False)
 
     async def _look_up(
-        self, lookup: FeatureLookup, request: InferenceRequest, identity: RequestIdentity, rows: int
+        self, lookup: FeatureLookup, request: Request, identity: RequestIdentity, rows: int
     ) -> CompletedInputs:
         """Read the inputs in a thread, and stop waiting for it at the gateway's deadline."""
         service, started = self._service, time.perf_counter()

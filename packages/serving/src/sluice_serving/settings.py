@@ -1,4 +1,4 @@
-"""Settings of the serving runtime, in addition to those of MLServer.
+"""Settings of the serving runtime, in addition to those of its server.
 
 The sources, in order of precedence, are `parameters.extra` of `model-settings.json`, the process
 environment, and the name under which the model is served.
@@ -148,13 +148,18 @@ def load_settings(
     try:
         return RuntimeSettings.model_validate(values)
     except ValidationError as error:
-        problems = "; ".join(
-            f"{'.'.join(str(part) for part in one['loc'])}: {one['msg']}".removeprefix(": ")
-            for one in error.errors()
-        )
+        problems = format_invalid_settings(error)
         raise SettingsError(
             f"model-settings.json: parameters.extra: {problems}", code="InvalidSettings"
         ) from error
+
+
+def format_invalid_settings(error: ValidationError) -> str:
+    """List each invalid setting with its problem, but without its value, which may be secret."""
+    return "; ".join(
+        f"{'.'.join(str(part) for part in one['loc'])}: {one['msg']}".removeprefix(": ")
+        for one in error.errors()
+    )
 
 
 def read_on_refused_package(extra: Mapping[str, Any]) -> OnRefusedPackage:

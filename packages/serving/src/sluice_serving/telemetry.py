@@ -1,7 +1,6 @@
 """One OpenTelemetry span for each prediction request, which continues the caller's trace.
 
-MLServer's own tracing adds a middleware that disables the fast path, and exports only over gRPC
-without TLS. These wrappers are installed only if the `OTEL_*` variables enable traces.
+OpenTelemetry is imported only if the `OTEL_*` variables enable traces.
 """
 
 import atexit
@@ -9,23 +8,14 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Mapping
+from functools import cache
 from http import HTTPStatus
 from importlib import import_module
 from typing import Any
 
-from fastapi import FastAPI
-from mlserver.errors import MLServerError
-from mlserver.handlers.dataplane import DataPlane
-from opentelemetry import propagate, trace
-from opentelemetry.sdk.resources import SERVICE_NAME, OTELResourceDetector, Resource
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import BatchSpanProcessor
-
-from sluice_serving.http_response import Message, Send
-from sluice_serving.infer_route import find_model
-from sluice_serving.middleware import ARRIVED_AT, Receive, Scope
-from sluice_serving.model_service import read_headers
+from sluice_serving.http_response import App, Message, Receive, Scope, Send
 from sluice_serving.request_id import is_mirrored
+from sluice_serving.served_model import ServedModel
 
 PROTOCOLS = ("http/protobuf", "grpc")
 FLUSH_SECONDS = 1.0
@@ -35,17 +25,15 @@ SPAN_NAME = "predict"
 _log = logging.getLogger("mlserver.sluice")
 
 
-def patch_tracing() -> None:
-    """Trace prediction requests if traces are enabled. A wrong setting is only logged."""
+@cache
+def find_tracer() -> Any:
+    """Return the tracer, or None if traces are off. A wrong setting is only logged."""
     try:
         protocol = find_protocol(os.environ)
-        tracer = _create_tracer(protocol) if protocol else None
+        return _create_tracer(protocol) if protocol else None
     except Exception as error:  # noqa: BLE001 - the SDK's errors for bad settings have many types
         _log.error("Not exporting traces: %s; check the OTEL_* variables", error)
-        return
-    if tracer is not None:
-        _patch_http(tracer)
-        _patch_inference(tracer)
+        return None
 
 
 def find_protocol(environment: Mapping[str, str]) -> str | None:
@@ -68,7 +56,11 @@ def find_protocol(environment: Mapping[str, str]) -> str | None:
     return protocol
 
 
-def _create_tracer(protocol: str) -> trace.Tracer:
+def _create_tracer(protocol: str) -> Any:
+    from opentelemetry.sdk.resources import SERVICE_NAME, OTELResourceDetector, Resource
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import BatchSpanProcessor
+
     module = f"opentelemetry.exporter.otlp.proto.{protocol.partition('/')[0]}.trace_exporter"
     resource = Resource.create({SERVICE_NAME: "sluice-model-server"})
     provider = TracerProvider(
@@ -88,9 +80,11 @@ def _flush_at_exit(shut_down: Callable[[], object]) -> None:
     atexit.register(is_exiting.set)  # runs first
 
 
-def _start_span(tracer: trace.Tracer, headers: Mapping[str, Any]) -> Any:
-    """Exceptions are not recorded, because their messages can quote a client's input."""
-    return tracer.start_as_current_span(
+def start_span(headers: Mapping[str, Any]) -> Any:
+    """Start a span that omits exceptions, because their messages can quote a client's input."""
+    from opentelemetry import propagate, trace
+
+    return find_tracer().start_as_current_span(
         SPAN_NAME,
         propagate.extract(headers),
         trace.SpanKind.SERVER,
@@ -99,7 +93,10 @@ def _start_span(tracer: trace.Tracer, headers: Mapping[str, Any]) -> Any:
     )
 
 
-def _set_status(span: trace.Span, status: int) -> None:
+def set_status(span: Any, status: int) -> None:
+    """Record the outcome that an HTTP status stands for."""
+    from opentelemetry import trace
+
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         span.set_status(trace.StatusCode.ERROR)
     if status >= HTTPStatus.BAD_REQUEST:
@@ -109,54 +106,38 @@ def _set_status(span: trace.Span, status: int) -> None:
         span.set_attribute("sluice.outcome", "ok")
 
 
-def _patch_http(tracer: trace.Tracer) -> None:
-    original = FastAPI.__call__
+def trace_http(app: App) -> App:
+    """Wrap an application so that each prediction request has a span, if traces are enabled."""
 
-    async def call(self: Any, scope: Scope, receive: Receive, send: Send) -> None:
+    async def traced(scope: Scope, receive: Receive, send: Send) -> None:
         if scope.get("method") != "POST" or not scope["path"].endswith("/infer"):
-            await original(self, scope, receive, send)  # type: ignore[arg-type]
+            await app(scope, receive, send)
             return
 
         async def send_traced(message: Message) -> None:
             if message["type"] == "http.response.start":
                 span.set_attribute("http.request.method", "POST")
                 span.set_attribute("http.response.status_code", int(message["status"]))
-                _set_status(span, message["status"])
+                set_status(span, message["status"])
             await send(message)
 
         headers = {key.decode("latin-1"): one.decode("latin-1") for key, one in scope["headers"]}
-        with _start_span(tracer, headers) as span:
-            await original(self, scope, receive, send_traced)  # type: ignore[arg-type]
+        with start_span(headers) as span:
+            await app(scope, receive, send_traced)
 
-    FastAPI.__call__ = call  # type: ignore[method-assign, assignment]
+    return app if find_tracer() is None else traced
 
 
-def _patch_inference(tracer: trace.Tracer) -> None:
-    original = DataPlane.infer
+def describe_prediction(
+    model: ServedModel | None, headers: Mapping[str, Any], request_id: str | None
+) -> None:
+    """Add the revision to the current span, and the ID if the request succeeded."""
+    from opentelemetry import trace
 
-    async def infer_described(self: Any, payload: Any, name: str, version: str | None) -> Any:
-        span = trace.get_current_span()
-        if not span.is_recording():
-            return await original(self, payload, name, version)
-        if service := getattr(await find_model(self, name, version), "_service", None):
-            span.set_attribute("sluice.deployment", service.settings.deployment)
-            span.set_attribute("sluice.revision", service.settings.revision)
-        span.set_attribute("sluice.mirrored", is_mirrored(read_headers(payload)))
-        response = await original(self, payload, name, version)
-        span.set_attribute("sluice.request_id", str(response.id or ""))
-        return response
-
-    async def infer(self: Any, payload: Any, name: str, version: str | None = None) -> Any:
-        if ARRIVED_AT.get(None) is not None:  # an HTTP request already has its span
-            return await infer_described(self, payload, name, version)
-        with _start_span(tracer, read_headers(payload)) as span:
-            span.set_attribute("rpc.system", "grpc")
-            try:
-                response = await infer_described(self, payload, name, version)
-            except Exception as error:
-                _set_status(span, error.status_code if isinstance(error, MLServerError) else 500)
-                raise
-            _set_status(span, HTTPStatus.OK)
-            return response
-
-    DataPlane.infer = infer
+    span = trace.get_current_span()
+    if model and model.service:
+        span.set_attribute("sluice.deployment", model.service.settings.deployment)
+        span.set_attribute("sluice.revision", model.service.settings.revision)
+    span.set_attribute("sluice.mirrored", is_mirrored(headers))
+    if request_id is not None:
+        span.set_attribute("sluice.request_id", str(request_id))

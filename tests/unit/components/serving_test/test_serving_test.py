@@ -125,7 +125,7 @@ def test_a_load_failure_is_reported_with_its_reason_and_leaves_no_process(packag
     ("python", "code", "name"),
     [
         ("/no/python", "ServingRuntimeNotInstalled", "/no/python"),
-        (sys.executable, "ModelServerStartFailed", "'mlserver'"),
+        (sys._base_executable, "ModelServerStartFailed", "'sluice_serving'"),
     ],
     ids=["absent", "without-runtime"],
 )

@@ -10,8 +10,11 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target,
 from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
 
 
-def _parse_host(typed: str) -> str:
+def _parse_host(typed: str | None) -> str | None:
     from ipaddress import ip_address
+
+    if typed is None:
+        return None
 
     try:
         return str(ip_address("127.0.0.1" if typed == "localhost" else typed))
@@ -22,7 +25,13 @@ def _parse_host(typed: str) -> str:
 
 def up(
     home: HomeOption = HOME,
-    port: Annotated[int, typer.Option(help="port for prediction requests")] = defaults.PORT,
+    port: Annotated[
+        int | None,
+        typer.Option(
+            help="port for prediction requests",
+            show_default=f"{defaults.PORT}, or as before a crash",
+        ),
+    ] = None,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     foreground: Annotated[
         bool, typer.Option("--foreground", help="run in the foreground until Ctrl-C")
@@ -34,22 +43,25 @@ def up(
         ),
     ] = None,
     host: Annotated[
-        str,
+        str | None,
         typer.Option(
             callback=_parse_host,
+            show_default="127.0.0.1, or as before a crash",
             metavar="ADDRESS",
             help="IP address to listen on; unless it is loopback, every deployment needs"
             " spec.access",
         ),
-    ] = "127.0.0.1",
+    ] = None,
 ) -> None:
     """Start Envoy, a model server per revision, the rollout controller and the monitor locally."""
+    from sluice.services.installation.local.control import choose_address, start
+
+    port, host = choose_address(home, port, host)
     if foreground:
         from sluice.services.server.process import serve
 
         serve(home, port, workspace, metrics_port, host)
         return
-    from sluice.services.installation.local.control import start
 
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")

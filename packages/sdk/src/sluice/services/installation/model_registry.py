@@ -32,6 +32,8 @@ from sluice_operator.registry.uri import parse_version
 from sluice_package.errors import PackageError
 from sluice_package.package import ModelPackage
 
+from sluice.services.installation.registry_file import RegistryFile
+
 
 def tracking_uri(workspace: Path) -> str:
     """Return the URI of the registry that `sluice train` writes to in a workspace."""
@@ -69,7 +71,8 @@ def build_resolver(uri: str) -> Resolve:
                 hint="use models:/NAME/NUMBER",
                 code="InvalidModelUri",
             )
-        version = version_by_number(connect(uri), named.name, named.version)
+        version = RegistryFile(uri).find_version(named.name, named.version)
+        version = version or version_by_number(connect(uri), named.name, named.version)
         if version is None:
             raise ModelNotFoundError(
                 f"{revision.name}: {uri} has no version {named.version} of {named.name}",
@@ -86,14 +89,17 @@ def build_resolver(uri: str) -> Resolve:
 
 
 class WorkspaceRegistry:
-    """A `ModelRegistry` backed by the MLflow client, which is imported on first use."""
+    """A `ModelRegistry` that imports MLflow only for what `RegistryFile` does not cover."""
 
     def __init__(self, uri: str) -> None:
         self._uri = uri
+        self._file = RegistryFile(uri)
         self._client: Any = None
 
     def get_alias(self, name: str, alias: str) -> ModelVersion:
         """See `ModelRegistry`."""
+        if version := self._file.find_alias(name, alias):
+            return version
         with self._open() as client:
             found = client.get_model_version_by_alias(name, alias)
         return ModelVersion(
@@ -102,6 +108,8 @@ class WorkspaceRegistry:
 
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """See `ModelRegistry`."""
+        if (aliases := self._file.list_aliases()) is not None:
+            return aliases
         with self._open() as client:
             page = client.search_registered_models(max_results=PAGE_SIZE)
             models = list(page)
@@ -116,11 +124,15 @@ class WorkspaceRegistry:
 
     def get_source(self, name: str, version: str) -> str:
         """See `ModelRegistry`."""
+        if found := self._file.find_version(name, version):
+            return found.source
         with self._open() as client:
             return locate_version(client, client.get_model_version(name, version))
 
     def set_alias(self, name: str, alias: str, version: str) -> None:
         """See `ModelRegistry`."""
+        if self._file.set_alias(name, alias, version):
+            return
         with self._open() as client:
             client.set_registered_model_alias(name, alias, version)
 
@@ -131,6 +143,8 @@ class WorkspaceRegistry:
 
     def set_tag(self, name: str, version: str, key: str, value: str) -> None:
         """See `ModelRegistry`."""
+        if self._file.set_tag(name, version, key, value):
+            return
         with self._open() as client:
             client.set_model_version_tag(name, version, key, value)
 

@@ -53,7 +53,7 @@ from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.laptop.migration import migrate
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import LOOPBACK
-from sluice_operator.local.mlserver import MlServerRuntime
+from sluice_operator.local.runtime import ServingRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.streams.local import LocalStreams
@@ -102,7 +102,7 @@ def serve(
     make_workspace(workspace)
     uri = tracking_uri(workspace)
     with hold_lock(home):
-        home.endpoint.unlink(missing_ok=True)
+        _forget_process(home)
         migrate(home)
         SqliteLedger(home.root / "ledger.db").close()
         _repeat_erasures(home, workspace)
@@ -111,7 +111,7 @@ def serve(
         place = LocalEngineConfig(
             folder=home.root, port=port, ledger=home.ledger_url, feature_store=store, host=host
         )
-        runtime, resolve = MlServerRuntime(python=find_serving_python()), build_resolver(uri)
+        runtime, resolve = ServingRuntime(python=find_serving_python()), build_resolver(uri)
         if store:  # another store may be shared, so only `sluice features fill` writes to it
             resolve = fill_on_resolve(resolve, store, workspace)
         with (
@@ -144,6 +144,15 @@ def serve(
             named = {} if host == LOOPBACK else {"host": host}
             write_text_atomically(home.endpoint, json.dumps(endpoint | named))
             controller.run(stop)
+        home.endpoint.unlink(missing_ok=True)
+
+
+def _forget_process(home: Home) -> None:
+    """Keep only the address from before a crash, so that it also survives a failed start."""
+    last = home.read_endpoint()
+    if address := {key: last[key] for key in ("port", "host") if key in last}:
+        write_text_atomically(home.endpoint, json.dumps(address))
+    else:
         home.endpoint.unlink(missing_ok=True)
 
 

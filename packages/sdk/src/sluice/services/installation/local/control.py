@@ -20,7 +20,7 @@ from sluice_core.local.process import Process
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
-from sluice_operator.laptop.home import Home, read_json
+from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
@@ -48,7 +48,7 @@ class Endpoint:
 
 def find_endpoint(home: Home) -> Endpoint | None:
     """Return the endpoint of an installation, or None unless it is running and has started."""
-    pid, found = lock_owner_pid(home), read_json(home.endpoint) or {}
+    pid, found = lock_owner_pid(home), home.read_endpoint()
     if pid is None or found.get("pid") != pid:
         return None
     return _parse_endpoint(found)
@@ -108,7 +108,7 @@ def start(
 def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> Endpoint:
     """Return the endpoint of the installation, after starting it if necessary.
 
-    Without a port, it starts on the default one, or on a free one if that is in use.
+    Without a port, it starts on the one that `choose_address` returns.
 
     Raises:
         SpecError: It is running with another workspace or port.
@@ -127,18 +127,32 @@ def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> En
     return endpoint
 
 
-def choose_port() -> int:
-    """Return the default port, or a free one if that is in use."""
-    return DEFAULT_PORT if is_free(DEFAULT_PORT) else PortPool().acquire()
+def choose_address(
+    folder: Path, port: int | None, host: str | None, *, may_move: bool = False
+) -> tuple[int, str]:
+    """Return the port and host to start on. After a crash, they default to the previous ones.
+
+    Otherwise they have the usual defaults, or a free port with `may_move` if that is in use.
+    """
+    home = Home(root=folder)
+    last = home.read_endpoint() if lock_owner_pid(home) is None else {}
+    if type(last.get("port")) is int and (port is None or host is None):
+        port, host = port or last["port"], host or last.get("host", LOOPBACK)
+        inform(f"Sluice was not stopped cleanly, and restarts on {host}, port {port}")
+    if port is None:
+        port = PortPool().acquire() if may_move and not is_free(DEFAULT_PORT) else DEFAULT_PORT
+    return port, host or LOOPBACK
 
 
 def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:
+    is_fixed = bool(port)
+    port, host = choose_address(home.root, port or None, None, may_move=True)
     try:
-        endpoint = start(home.root, port or choose_port(), workspace)
+        endpoint = start(home.root, port, workspace, host=host)
     except ExternalError as error:
         if other := _wait_for_endpoint(home):  # another process started it at the same time
             return other
-        if port or error.params.get("cause") != "PortTaken":
+        if is_fixed or error.params.get("cause") not in {"PortTaken", "EnvoyStartFailed"}:
             raise
         endpoint = start(home.root, PortPool().acquire(), workspace)
     inform(f"Sluice is running at {endpoint.url} (pid {endpoint.pid})")
@@ -175,7 +189,7 @@ def is_exposed(home: Home) -> bool:
     """Return whether the installation is running and listens on a non-loopback address."""
     if lock_owner_pid(home) is None:
         return False
-    return not ip_address((read_json(home.endpoint) or {}).get("host", LOOPBACK)).is_loopback
+    return not ip_address(home.read_endpoint().get("host", LOOPBACK)).is_loopback
 
 
 def stop(folder: Path) -> bool:
@@ -183,6 +197,7 @@ def stop(folder: Path) -> bool:
     home = Home(root=folder)
     pid = lock_owner_pid(home)
     if pid is None:
+        home.endpoint.unlink(missing_ok=True)  # the address before a crash
         return False
     _stop_process(pid, home)
     return True
@@ -270,7 +285,7 @@ def wait_until_listening(
         ExternalError: It exited or timed out. The message includes the end of its log.
     """
     deadline = time.monotonic() + START_SECONDS
-    while (found := read_json(home.endpoint) or {}).get("pid") != pid:
+    while (found := home.read_endpoint()).get("pid") != pid:
         if ended():
             raise ExternalError(
                 "Sluice failed to start:\n" + parse_stored(log.last_lines()),

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from sluice_base.text import Phrase, Text
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home, read_json
+from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
-from sluice_operator.local.mlserver import read_model_folder
+from sluice_operator.local.runtime import read_model_folder
 from sluice_package.example_requests import build_example_inputs
 from sluice_package.package import ModelPackage
 
@@ -26,8 +26,8 @@ def find_router(folder: Path) -> str:
         ExternalError: The installation is not running.
     """
     home = Home(root=folder)
-    endpoint = read_json(home.endpoint)
-    if endpoint is None or lock_owner_pid(home) is None:
+    endpoint = home.read_endpoint()
+    if "pid" not in endpoint or lock_owner_pid(home) is None:
         raise ExternalError(
             f"{folder}: Sluice is not running",
             hint=Text("{}", _START),

@@ -1,7 +1,7 @@
 """A version of MLServer's `infer` route that skips FastAPI's tensor and response validation.
 
 Requests still pass through MLServer's data plane, so headers, metrics and errors are unchanged.
-Unusual requests, and requests for other runtimes, use the standard route. It cannot read plain
+Requests with a query string or for other runtimes use the standard route. It cannot read plain
 JSON, so those requests always use this one.
 """
 
@@ -12,13 +12,13 @@ from typing import Any
 from mlserver.errors import MLServerError, ModelNotFound
 from mlserver.types import InferenceRequest
 from mlserver.utils import extract_headers, insert_headers
-from pydantic import ValidationError
 from starlette.responses import Response
 
-from sluice_serving.json_response import encode_json_response
+from sluice_serving.adapter.messages import to_response
+from sluice_serving.json_response import encode_response
 from sluice_serving.json_rows import BodyFormat
-from sluice_serving.middleware import BODY
-from sluice_serving.request_body import RequestBody
+from sluice_serving.middleware import BODY, HEADERS
+from sluice_serving.served_model import ServedModel
 
 
 async def read_request(data_plane: Any, scope: Mapping[str, Any]) -> InferenceRequest | None:
@@ -27,11 +27,9 @@ async def read_request(data_plane: Any, scope: Mapping[str, Any]) -> InferenceRe
         scope["query_string"] or not await _takes_plain_tensors(data_plane, scope)
     ):
         return None
-    request = _build_request(scope[BODY])
-    if request is not None:
-        sent = reversed(scope["headers"])  # the first of repeated headers wins
-        insert_headers(request, {key.decode("latin-1"): one.decode("latin-1") for key, one in sent})
-    return request
+    request = InferenceRequest.model_validate(scope[BODY].document | {"inputs": []})
+    request.inputs = scope[BODY].tensors
+    return insert_headers(request, scope[HEADERS])
 
 
 async def answer_request(
@@ -51,7 +49,11 @@ async def answer_request(
         )
     answer = await data_plane.infer(request, *_read_model(scope))
     headers = extract_headers(answer)
-    content = answer.model_dump_json() if is_v2 else encode_json_response(answer, body_format)
+    content = (
+        answer.model_dump_json()
+        if is_v2
+        else encode_response(to_response(answer), body_format, answer.model_name)
+    )
     return Response(content, headers=headers, media_type="application/json")
 
 
@@ -67,6 +69,12 @@ async def find_model(data_plane: Any, name: str, version: str | None) -> Any:
         return None
 
 
+def find_served(model: Any) -> ServedModel | None:
+    """Return the model inside a `SluiceModel`, or None for any other runtime."""
+    served = getattr(model, "served", None)
+    return served if isinstance(served, ServedModel) else None
+
+
 async def _takes_plain_tensors(
     data_plane: Any, scope: Mapping[str, Any], *, if_unknown: bool = False
 ) -> bool:
@@ -74,14 +82,3 @@ async def _takes_plain_tensors(
         return if_unknown
     caches = data_plane._response_cache is not None  # noqa: SLF001
     return getattr(model, "takes_plain_tensors", False) and not caches
-
-
-def _build_request(body: RequestBody) -> InferenceRequest | None:
-    if body.tensors is None:
-        return None
-    try:
-        request = InferenceRequest.model_validate(body.document | {"inputs": []})
-    except ValidationError:
-        return None
-    request.inputs = body.tensors
-    return request

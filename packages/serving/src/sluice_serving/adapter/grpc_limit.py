@@ -1,17 +1,8 @@
-"""The request size limit for HTTP and gRPC."""
-
-import os
+"""The request size limit for gRPC."""
 
 from mlserver.grpc.server import GRPCServer
 
-BODY_BYTES = "SLUICE_BODY_BYTES"
-"""Environment variable for the maximum request body size, compressed or not."""
-MAX_BODY_BYTES = 64 * 1024 * 1024
-
-
-def read_body_limit() -> int:
-    """Return the body size limit from the environment, or the default."""
-    return int(os.environ.get(BODY_BYTES) or MAX_BODY_BYTES)
+from sluice_serving.limits import read_body_limit
 
 
 def limit_grpc_messages() -> None:

@@ -4,10 +4,10 @@ from pathlib import Path
 
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision
-from sluice_operator.local.mlserver import (
-    MlServerRuntime,
+from sluice_operator.local.runtime import (
     ModelServerPorts,
     ModelServerSpec,
+    ServingRuntime,
     build_model_settings,
 )
 from support.messages import raises
@@ -17,14 +17,14 @@ PLACEMENT = ModelServerSpec(
     deployment="churn",
     revision=Revision(name="churn-a", uri="/m", digest="sha256:00"),
     model=Path("/m"),
-    ports=ModelServerPorts(http=1, grpc=2, metrics=3),
+    ports=ModelServerPorts(http=1, metrics=3),
     ledger="sqlite:////l.db",
     spool=Path("/spool"),
 )
 
 
-def test_mlserver_is_configured_as_documented(tmp_path):
-    command = MlServerRuntime(python=Path("/venv/bin/python")).prepare(tmp_path / "s", PLACEMENT)
+def test_the_server_is_configured_as_documented(tmp_path):
+    command = ServingRuntime(python=Path("/venv/bin/python")).prepare(tmp_path / "s", PLACEMENT)
     launcher = ("/venv/bin/python", "-P", "-m", "sluice_serving.launcher")
     server = (*launcher, "start", str(tmp_path / "s"))
     assert command == ("/usr/bin/env", "OMP_NUM_THREADS=1", "SLUICE_GATEWAY_ONLY=1", *server)

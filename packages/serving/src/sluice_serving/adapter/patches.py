@@ -17,12 +17,10 @@ looked up on every request. Without the patches, MLServer:
 - Reports itself as live regardless of the state of its models.
 """
 
-import gc
 import logging
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from functools import cache
+from functools import cache, partial
 from http import HTTPStatus
 from typing import Any
 
@@ -37,24 +35,26 @@ from mlserver.handlers import dataplane
 from mlserver.rest import app as rest
 from mlserver.types import TensorData
 from pydantic import ValidationError
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from sluice_serving import middleware
-from sluice_serving.binary_tensors import InvalidBytesError, unpack_tensor
-from sluice_serving.errors import RequestProblem, format_problems
-from sluice_serving.http_parser import patch_http_parser
-from sluice_serving.infer_route import answer_request, find_model, read_request
+from sluice_serving.adapter.infer_route import answer_request, find_model, find_served, read_request
+from sluice_serving.adapter.shortcut import Shortcut
+from sluice_serving.adapter.tracing import patch_tracing
+from sluice_serving.binary_tensors import InvalidBytesError, count_values, unpack_tensor
+from sluice_serving.errors import RejectedRequestError, RequestProblem, format_problems
+from sluice_serving.http_parser import HttpProtocol
+from sluice_serving.http_response import JSON, App, rewrite_headers
+from sluice_serving.interpreter import tune_interpreter
+from sluice_serving.json_rows import MAX_INPUTS
+from sluice_serving.limits import check_values
 from sluice_serving.model_threads import has_too_many_abandoned_threads, shield_quietly
 from sluice_serving.request_id import USER_HEADER, generate_request_id
-from sluice_serving.settings import OnRefusedPackage, read_on_refused_package
-from sluice_serving.shortcut import Shortcut
-from sluice_serving.telemetry import patch_tracing
+from sluice_serving.served_model import ServedModel
+from sluice_serving.telemetry import trace_http
 from sluice_serving.text import encode_header, format_value
 from sluice_serving.trace import TraceLog
 
-SWITCH_SECONDS = 0.0002
-"""The thread switch interval (5 ms by default). The event loop waits for it often per request."""
-YOUNG_OBJECTS = 10_000
-"""The garbage collection threshold. One request with 200 inputs exceeds the default of 700."""
 _PATCHED = "corrected_by_sluice"
 
 
@@ -76,25 +76,19 @@ def patch_mlserver() -> None:
     _patch_headers()
     _patch_inference()
     _patch_http()
-    patch_http_parser()
+    HttpToolsProtocol.data_received = HttpProtocol.data_received  # type: ignore[method-assign, assignment]
     _patch_route()
     patch_tracing()
     _patch_grpc_cancellation()
     dataplane.DataPlane.live = _is_live
-    _tune_interpreter()
+    tune_interpreter()
     grpc_logger.addFilter(_GrpcLogFilter())
     setattr(FastAPI, _PATCHED, True)
 
 
-def _tune_interpreter() -> None:
-    sys.setswitchinterval(SWITCH_SECONDS)
-    gc.set_threshold(YOUNG_OBJECTS)
-    gc.freeze()  # exclude imported objects from garbage collection
-
-
 async def _is_live(data_plane: Any) -> bool:
     models = await data_plane._model_registry.get_models()  # noqa: SLF001
-    is_stuck = any(getattr(model, "is_stuck", False) for model in models)
+    is_stuck = any(one and one.is_stuck for one in map(find_served, models))
     return not (is_stuck or has_too_many_abandoned_threads())
 
 
@@ -125,19 +119,28 @@ def _patch_route() -> None:
 
 
 def _patch_http() -> None:
-    original, find_shortcut = FastAPI.__call__, cache(Shortcut)
+    original = FastAPI.__call__
+
+    @cache
+    def wrap(api: Any) -> App:
+        shortcut = Shortcut(api)
+
+        async def app(scope: Any, receive: Any, send: Any) -> None:
+            if await shortcut.answer(scope, receive, send):
+                return
+            if middleware.BODY in scope:
+                scope["headers"] = rewrite_headers(scope["headers"], b"{", {b"content-type": JSON})
+            await original(api, scope, receive, send)
+
+        async def find(name: str, version: str | None) -> ServedModel | None:
+            route = next((one for one in api.routes if one.path.endswith("/infer")), None)
+            data_plane = route and route.endpoint.__self__._data_plane  # noqa: SLF001
+            return find_served(data_plane and await find_model(data_plane, name, version))
+
+        return trace_http(partial(middleware.handle_request, app, find_model=find))
 
     async def call(self: Any, scope: Any, receive: Any, send: Any) -> None:
-        async def app(*now: Any) -> None:
-            if not await find_shortcut(self).answer(*now):
-                await original(self, *now)
-
-        async def find(name: str, version: str | None) -> Any:
-            route = next((one for one in self.routes if one.path.endswith("/infer")), None)
-            data_plane = route and route.endpoint.__self__._data_plane  # noqa: SLF001
-            return data_plane and await find_model(data_plane, name, version)
-
-        await middleware.handle_request(app, scope, receive, send, find)
+        await wrap(self)(scope, receive, send)
 
     FastAPI.__call__ = call  # type: ignore[method-assign]
 
@@ -157,6 +160,9 @@ def _patch_grpc_conversion() -> None:
     original = converters.ModelInferRequestConverter.to_types
 
     def to_types(message: Any) -> Any:
+        if max(len(message.inputs), len(message.outputs)) > MAX_INPUTS:
+            line = f"body: has too many tensors; send at most {MAX_INPUTS}"
+            raise MLServerError(line, HTTPStatus.UNPROCESSABLE_ENTITY)
         for tensor in message.inputs:
             if len(fields := tensor.contents.ListFields()) > 1:  # MLServer would read the first
                 names = " and ".join(field.name for field, _ in fields)
@@ -166,7 +172,10 @@ def _patch_grpc_conversion() -> None:
                 )
                 raise MLServerError(line, HTTPStatus.UNPROCESSABLE_ENTITY)
         try:
+            check_values(sum(map(_count_grpc_values, message.inputs)))
             return original(message)
+        except RejectedRequestError as error:
+            raise MLServerError(str(error), HTTPStatus.UNPROCESSABLE_ENTITY) from error
         except ValidationError as error:
             line = format_problems(
                 [
@@ -177,6 +186,11 @@ def _patch_grpc_conversion() -> None:
             raise MLServerError(line, HTTPStatus.UNPROCESSABLE_ENTITY) from error
 
     converters.ModelInferRequestConverter.to_types = staticmethod(to_types)
+
+
+def _count_grpc_values(tensor: Any) -> int:
+    listed = sum(len(values) for _, values in tensor.contents.ListFields())
+    return len(tensor.shape) + (listed or count_values(tensor.shape))
 
 
 def _patch_grpc_metadata() -> None:
@@ -209,20 +223,13 @@ def _patch_inference() -> None:
     async def infer_contextmanager(
         self: Any, name: str, version: str | None = None
     ) -> AsyncIterator[Any]:
-        model = await self._model_registry.get_model(name, version)
-        starts = not model.ready and not getattr(model, "refused", "")
-        if starts and is_standalone(model.settings):
+        served = find_served(await self._model_registry.get_model(name, version))
+        if served and served.is_standalone and not (served.ready or served.refused):
             raise MLServerError(f"Model {name} is not ready yet", HTTPStatus.SERVICE_UNAVAILABLE)
         async with original(self, name, version) as model:
             yield model
 
     dataplane.DataPlane._infer_contextmanager = infer_contextmanager  # noqa: SLF001
-
-
-def is_standalone(settings: Any) -> bool:
-    """Return whether clients connect directly to this model's server, as in local mode."""
-    extra = (settings.parameters.extra if settings.parameters else None) or {}
-    return read_on_refused_package(extra) is OnRefusedPackage.STAY
 
 
 def fill_raw_contents(tensors: Sequence[Any], contents: Sequence[bytes]) -> Sequence[Any]:

@@ -1,4 +1,4 @@
-"""Configures a model server: MLServer with the runtime from `sluice-serving`."""
+"""Configures the model server of `sluice-serving`."""
 
 import json
 from dataclasses import dataclass
@@ -23,7 +23,6 @@ class ModelServerPorts:
     """The ports of one model server."""
 
     http: int
-    grpc: int
     metrics: int
 
 
@@ -52,11 +51,11 @@ class Runtime(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MlServerRuntime:
-    """MLServer in the environment of `sluice-serving`, see docs/reference/model-server.md."""
+class ServingRuntime:
+    """The server of `sluice-serving`, see docs/reference/model-server.md."""
 
     python: Path
-    """The interpreter of that environment, which must not be mixed with other environments."""
+    """An interpreter that has it installed."""
 
     def prepare(self, folder: Path, spec: ModelServerSpec) -> tuple[str, ...]:
         """See `Runtime.prepare`."""
@@ -68,21 +67,17 @@ class MlServerRuntime:
 
 
 def build_settings(spec: ModelServerSpec) -> dict[str, Any]:
-    """Build MLServer's server settings."""
+    """Build `settings.json`."""
     return {
         "host": LOOPBACK,
         "http_port": spec.ports.http,
-        "grpc_port": spec.ports.grpc,
         "metrics_port": spec.ports.metrics,
-        "parallel_workers": 0,
-        "debug": False,
-        "gzip_enabled": False,
         "server_name": spec.revision.name,
     }
 
 
 def build_model_settings(spec: ModelServerSpec) -> dict[str, Any]:
-    """Build MLServer's model settings. The model is named after its deployment."""
+    """Build `model-settings.json`. The model is named after its deployment."""
     extra = {
         "deployment": spec.deployment,
         "revision": spec.revision.name,

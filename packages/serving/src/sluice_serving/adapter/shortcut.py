@@ -16,9 +16,9 @@ from mlserver.rest.errors import handle_mlserver_error
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.routing import Match
 
-from sluice_serving.http_response import Send
-from sluice_serving.infer_route import answer_request, read_request
-from sluice_serving.middleware import BODY, Receive, Scope
+from sluice_serving.adapter.infer_route import answer_request, read_request
+from sluice_serving.http_response import Receive, Scope, Send
+from sluice_serving.middleware import BODY
 
 GZIP_LEVEL = 1
 """Starlette's level 9 takes several times as long as a linear model does for the same rows."""

@@ -5,7 +5,6 @@ import time
 from contextlib import closing
 
 import pytest
-from mlserver.types import InferenceRequest
 from sluice_features.online import open_store, write_values
 from sluice_ledger.errors import StoreError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
@@ -19,6 +18,7 @@ from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.served_features import ServedFeatures, ServedView
 from sluice_serving.settings import RuntimeSettings
 from support.models.view_packages import DEBTS, HOUR, debt_package
+from support.serving.messages import to_request
 
 AS_OF = time.time_ns() // 1000 - HOUR
 VIEWS = DocumentKey(kind=DocumentKind.VIEWS, deployment="loans", name="v1")
@@ -53,7 +53,7 @@ def serve(package, folder, **changes):
     ]
     body = {"id": "r1", "inputs": inputs, "parameters": {"headers": {"x-sluice-user": "ann"}}}
     with closing(ModelService.from_package(package, settings)) as service:
-        service.handle(InferenceRequest.model_validate(body), "loans")
+        service.handle(to_request(body))
 
 
 @pytest.mark.parametrize("mirrored", [False, True])

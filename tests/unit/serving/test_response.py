@@ -3,10 +3,9 @@
 import json
 
 import numpy as np
-from mlserver.types import RequestOutput
 from sluice_package.predictor import Predictions
 from sluice_serving.output_limits import ClassLimits
-from sluice_serving.response import build_response
+from sluice_serving.response import build_outputs
 
 PREDICTED = Predictions(
     predictions=["b", "a"],
@@ -14,24 +13,24 @@ PREDICTED = Predictions(
     probabilities=np.array([[0.25, 0.75], [0.5, 0.5]]),
     classes=("a", "b"),
 )
-REQUESTED = [RequestOutput(name="probabilities")]
+REQUESTED = ["probabilities"]
 
 
 def test_probabilities_are_left_out_unless_requested():
-    outputs = build_response(PREDICTED, "model", "BYTES").outputs
+    outputs = build_outputs(PREDICTED, "BYTES")
     assert [one.name for one in outputs] == ["prediction", "confidence"]
 
 
 def test_requested_probabilities_come_last_and_name_their_classes():
-    last = build_response(PREDICTED, "model", "BYTES", REQUESTED).outputs[-1]
+    last = build_outputs(PREDICTED, "BYTES", REQUESTED)[-1]
     assert (last.name, last.shape) == ("probabilities", [2, 2])
     assert list(last.data) == [0.25, 0.75, 0.5, 0.5]
-    assert json.loads(last.parameters.classes) == ["a", "b"]
+    assert json.loads(last.parameters["classes"]) == ["a", "b"]
 
 
 def test_a_model_without_probabilities_responds_as_usual():
     predicted = Predictions(predictions=[1.5], confidences=None)
-    outputs = build_response(predicted, "model", "FP64", REQUESTED).outputs
+    outputs = build_outputs(predicted, "FP64", REQUESTED)
     assert [one.name for one in outputs] == ["prediction"]
 
 

@@ -10,7 +10,6 @@ from uuid import uuid4
 import numpy as np
 import pandas as pd
 import pytest
-from mlserver.types import InferenceRequest
 from prometheus_client import REGISTRY
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.url import open_ledger, sqlite_url
@@ -42,6 +41,7 @@ from support.models.packages import (
     write_model,
 )
 from support.serving.loan_requests import one_loan, request_of
+from support.serving.messages import to_request
 
 DAY = 86_400
 LOANS = loans()
@@ -104,7 +104,7 @@ def world(tmp_path):
 
 
 def ask(service, body):
-    return service.handle(InferenceRequest.model_validate(body), "loans")
+    return service.handle(to_request(body))
 
 
 def record(recorder, rows, at):

@@ -6,7 +6,6 @@ from contextlib import closing
 from hashlib import sha256
 
 import pytest
-from mlserver.types import InferenceRequest
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.records import Label
 from sluice_ledger.segments import request_segments
@@ -32,6 +31,7 @@ from support.models.packages import (
     write_segments,
 )
 from support.serving.loan_requests import one_loan, request_of
+from support.serving.messages import to_request
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +54,7 @@ def add_plan(body, data):
 
 
 def tag(tagger, body):
-    tensors = InferenceRequest.model_validate(body).inputs
+    tensors = to_request(body).inputs
     return tagger.tag(tensors, RequestParser(LOAN_CONTRACT).parse_columns(tensors))
 
 
@@ -133,7 +133,7 @@ def test_segments_and_users_reach_the_ledger_without_raw_values(packages, tmp_pa
     user = {"headers": {"x-sluice-user": "secret@example.org"}}
     body = add_plan(request_of(loans(len(plans)), id="r", parameters=user), plans)
     with closing(ModelService.from_package(packages["new"], settings)) as service:
-        service.handle(InferenceRequest.model_validate(body), "loans")
+        service.handle(to_request(body))
     with SqliteLedger(file) as ledger:
         ledger.append_labels(Label(request_id="r", row=row, label="1", at=1) for row in (0, 10_000))
         labelled = ledger.read_labelled("loans", "tagged", 0).answers
@@ -152,7 +152,7 @@ def test_the_subjects_of_rows_can_be_erased_and_are_not_counted_as_users(package
     def send(name, column):
         headers = {"x-sluice-subject": "ann", "x-sluice-subject-column": column}
         body = request_of(loans(3), id=name, parameters={"headers": headers})
-        service.handle(InferenceRequest.model_validate(add_plan(body, [7, None, "bob"])), "loans")
+        service.handle(to_request(add_plan(body, [7, None, "bob"])))
 
     with closing(ModelService.from_package(packages["old"], settings)) as service:
         send("header", "")
@@ -184,7 +184,7 @@ def test_the_subject_of_the_project_is_the_default_subject_column(tmp_path, capl
 
     with closing(ModelService.from_package(folder, settings)) as service:
         for body in bodies:
-            service.handle(InferenceRequest.model_validate(body), "loans")
+            service.handle(to_request(body))
         streamed = build_document(service, batch, BatchScorer(service, batch, 60).score())
 
     with SqliteLedger(file) as ledger:

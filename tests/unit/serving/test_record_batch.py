@@ -5,8 +5,6 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from mlserver import ModelSettings
-from mlserver.settings import ModelParameters
 from prometheus_client import REGISTRY
 from sklearn.linear_model import LogisticRegression
 from sluice_features.online import open_store, write_values
@@ -17,7 +15,7 @@ from sluice_package.schema import Column
 from sluice_package.summary import Summary
 from sluice_serving.record_batch import BatchScorer, RecordBatch
 from sluice_serving.recorder import AnsweredRequest
-from sluice_serving.runtime import SluiceModel
+from sluice_serving.served_model import ServedModel
 from sluice_serving.stream_rows import StreamRows
 from support.models.packages import loan_model, loan_package
 from support.models.view_packages import DEBTS, debt_package
@@ -47,10 +45,8 @@ def build_batch(records, **more):
 
 def run(folder, work, **extra):
     async def load_and_work():
-        parameters = ModelParameters(uri=str(folder), extra={"revision": "loans-1", **extra})
-        settings = ModelSettings(name="loans", implementation=SluiceModel, parameters=parameters)
-        model = SluiceModel(settings)
-        model.ready = await model.load()
+        model = ServedModel("loans", {"revision": "loans-1", **extra})
+        await model.load(folder)
         try:
             return await work(model)
         finally:
@@ -138,7 +134,7 @@ def test_model_that_fails_on_its_example_is_an_outage(fragile, monkeypatch):
 
 def test_search_without_time_left_still_makes_progress(fragile):
     async def score(model):
-        return BatchScorer(model._service, build_batch([{}] * 100), seconds=-1).score()
+        return BatchScorer(model.service, build_batch([{}] * 100), seconds=-1).score()
 
     assert [problem.row for problem in run(fragile, score).problems] == [0]
 

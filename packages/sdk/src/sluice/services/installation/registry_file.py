@@ -1,0 +1,93 @@
+"""Routine reads and writes of a workspace's registry, directly in its SQLite file.
+
+MLflow's client takes seconds to import, and would double the memory of `sluice up`. Each method
+returns None or False for a case that it does not cover, which the caller then passes to MLflow.
+
+Source: `mlflow/store/model_registry/sqlalchemy_store.py` of MLflow 3.17.
+"""
+
+import sqlite3
+from contextlib import closing
+from typing import Any, Final
+
+from sluice_components.moved_registry import update_paths
+from sluice_components.registry import DIGEST_TAG, RegisteredVersion
+from sluice_components.registry_address import find_local_path, sqlite_file
+from sluice_operator.registry.interface import ModelVersion
+
+_MAX_TAG_LENGTH: Final = 5_000
+_BUSY_SECONDS: Final = 20
+_ALIASES: Final = "FROM registered_model_aliases WHERE workspace = 'default'"
+_VERSION: Final = (
+    "FROM model_versions WHERE workspace = 'default' AND name = ? AND version = ?"
+    " AND current_stage != 'Deleted_Internal'"
+)
+_TAGS: Final = "FROM model_version_tags WHERE workspace = 'default' AND name = ? AND version = ?"
+
+
+class RegistryFile:
+    """Opens the file for each statement, because it can be replaced at any time."""
+
+    def __init__(self, uri: str) -> None:
+        self._file = sqlite_file(uri)
+
+    def list_aliases(self) -> dict[tuple[str, str], str] | None:
+        """Return the version of each model and alias."""
+        rows = self._run(f"SELECT name, alias, version {_ALIASES}")
+        return None if rows is None else {(name, alias): str(one) for name, alias, one in rows}
+
+    def find_alias(self, name: str, alias: str) -> ModelVersion | None:
+        """Return the version that has an alias."""
+        rows = self._run(f"SELECT version {_ALIASES} AND name = ? AND alias = ?", name, alias)
+        if not rows or (tags := self._read_tags(name, number := str(rows[0][0]))) is None:
+            return None
+        return ModelVersion(number=number, digest=tags.get(DIGEST_TAG, ""), tags=tags)
+
+    def find_version(self, name: str, number: str) -> RegisteredVersion | None:
+        """Return a version whose source is a local directory."""
+        rows = self._run(f"SELECT source, run_id {_VERSION}", name, number)
+        if not rows or (tags := self._read_tags(name, number)) is None:
+            return None
+        source, run = rows[0]
+        if not (source and (path := find_local_path(source)) and path.is_absolute()):
+            return None
+        digest = tags.get(DIGEST_TAG, "")
+        return RegisteredVersion(
+            name=name, version=number, run=run or "", source=str(path), digest=digest
+        )
+
+    def set_alias(self, name: str, alias: str, version: str) -> bool:
+        """Move a valid alias to an existing version."""
+        statement = (
+            "INSERT OR REPLACE INTO registered_model_aliases (workspace, name, version, alias)"
+            f" SELECT workspace, name, version, ? {_VERSION} RETURNING 1"
+        )
+        return bool(self._run(statement, alias, name, version))
+
+    def set_tag(self, name: str, version: str, key: str, value: str) -> bool:
+        """Set a tag with a valid key on an existing version."""
+        statement = (
+            "INSERT OR REPLACE INTO model_version_tags (workspace, name, version, key, value)"
+            f" SELECT workspace, name, version, ?, ? {_VERSION} RETURNING 1"
+        )
+        return len(value) <= _MAX_TAG_LENGTH and bool(
+            self._run(statement, key, value, name, version)
+        )
+
+    def _read_tags(self, name: str, version: str) -> dict[str, str] | None:
+        rows = self._run(f"SELECT key, value {_TAGS}", name, version)
+        return None if rows is None else dict(rows)
+
+    def _run(self, statement: str, *values: str) -> list[Any] | None:
+        if self._file is None:
+            return None
+        address = f"{self._file.absolute().as_uri()}?mode=rw"
+        try:
+            with (
+                closing(sqlite3.connect(address, timeout=_BUSY_SECONDS, uri=True)) as database,
+                database,
+            ):
+                update_paths(database, self._file)
+                return database.execute(statement, values).fetchall()
+        except (sqlite3.Error, OSError):  # MLflow explains a missing file or another schema
+            return None

@@ -1,0 +1,1 @@
+"""Runs a served model inside MLServer, for Seldon. It needs the extra `mlserver`."""

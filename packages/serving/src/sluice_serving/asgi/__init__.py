@@ -1,0 +1,1 @@
+"""Sluice's own HTTP server for one model."""

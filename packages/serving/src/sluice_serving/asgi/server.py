@@ -1,0 +1,108 @@
+"""Runs one model on uvicorn until the process is stopped."""
+
+import asyncio
+import gc
+import logging
+import signal
+import socket
+from contextlib import suppress
+from pathlib import Path
+from types import FrameType
+
+import uvicorn
+from prometheus_client import make_asgi_app
+from typing_extensions import override
+
+from sluice_serving.asgi.app import ModelApp
+from sluice_serving.asgi.settings import ModelSettings, ServerSettings, read_settings
+from sluice_serving.errors import SettingsError
+from sluice_serving.http_parser import HttpProtocol
+from sluice_serving.http_response import Receive, Scope, Send
+from sluice_serving.interpreter import tune_interpreter
+from sluice_serving.served_model import ServedModel
+from sluice_serving.telemetry import trace_http
+
+IDLE_SECONDS = 75
+"""Longer than clients and proxies keep a connection, so none is closed as a request arrives."""
+logger = logging.getLogger("mlserver.sluice")
+
+
+class _Server(uvicorn.Server):
+    """Wakes up once per second instead of ten times, which is most of an idle server's CPU."""
+
+    def __init__(self, config: uvicorn.Config) -> None:
+        super().__init__(config)
+        self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
+
+    @override
+    async def main_loop(self) -> None:
+        while not await self.on_tick(0):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(1):
+                    await self._stopping.wait()
+
+    @override
+    def handle_exit(self, sig: int, frame: FrameType | None) -> None:
+        """Stop without raising the signal again, which would skip the delivery of predictions."""
+        self.force_exit = self.should_exit and sig == signal.SIGINT
+        self.should_exit = True
+        self._loop.call_soon_threadsafe(self._stopping.set)
+
+
+async def serve(folder: Path) -> None:
+    """Serve the model that the files in a folder describe. Health checks work while it loads.
+
+    Raises:
+        SettingsError: A file is invalid, or a port is unavailable.
+        HttpError: The package is refused, and the setting `refusal` is not `stay`.
+    """
+    settings = read_settings(folder / "settings.json", ServerSettings)
+    wanted = read_settings(folder / "model-settings.json", ModelSettings)
+    model = ServedModel(wanted.name, wanted.parameters.extra)
+    sockets = [_listen(settings.host, port) for port in (settings.http_port, settings.metrics_port)]
+    http_port, metrics_port = (one.getsockname()[1] for one in sockets)
+    apps = {
+        http_port: trace_http(ModelApp(model, settings.server_name, wanted.parameters.version)),
+        metrics_port: make_asgi_app(),
+    }
+
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        await apps[scope["server"][1]](scope, receive, send)
+
+    config = uvicorn.Config(
+        app,
+        http=HttpProtocol,
+        ws="none",
+        lifespan="off",
+        log_config=None,
+        access_log=False,
+        proxy_headers=False,
+        timeout_keep_alive=IDLE_SECONDS,
+    )
+    server = _Server(config)
+    tune_interpreter()
+    logger.info("Listening on %s, port %d, with metrics on %d", settings.host, *apps)
+    with server.capture_signals():  # also while the model unloads
+        serving = asyncio.create_task(server.serve(sockets))
+        try:
+            await model.load(folder / wanted.parameters.uri.removeprefix("file://"))
+            gc.freeze()
+        except BaseException:
+            server.handle_exit(signal.SIGTERM, None)
+            raise
+        finally:
+            await serving
+            await model.unload()
+
+
+def _listen(host: str, port: int) -> socket.socket:
+    try:
+        return socket.create_server(
+            (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET
+        )
+    except OSError as error:
+        raise SettingsError(
+            f"cannot listen on {host}, port {port}: {error.strerror}",
+            hint="choose another address in settings.json",
+            code="PortTaken",
+        ) from error
