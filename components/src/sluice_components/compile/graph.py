@@ -8,6 +8,7 @@ from typing import Any, Final
 import numpy as np
 from onnx import AttributeProto, GraphProto, compose, helper, numpy_helper
 from sluice_package.compiled import WordRule
+from sluice_package.portable.session import PART_ROWS_KEY
 
 OPSETS: Final = {"": 21, "ai.onnx.ml": 5}
 """`ai.onnx.ml` 5 is the first version whose trees compare and add doubles."""
@@ -98,6 +99,10 @@ class Graph:
         """Reject rows with infinity, but allow NaN."""
         infinite = self.cast(self.add("IsInf", matrix), np.float64)
         self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones((width, 1)))))
+
+    def allow_rows(self, rows: int) -> None:
+        """Let the runtime pass this many rows at once."""
+        helper.set_model_props(self._model, {PART_ROWS_KEY: str(rows)})
 
     def finish(self) -> bytes:
         """Add the `refused` output and return the serialized model."""

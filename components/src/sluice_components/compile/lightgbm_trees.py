@@ -8,7 +8,7 @@ from sluice_package.portable.session_inputs import Array
 from sluice_components.compile.answers import Answer, Link, invert_link
 from sluice_components.compile.features import Features
 from sluice_components.compile.graph import Graph, NotCompiledError
-from sluice_components.compile.trees import Tree, add_trees, check_size, select_columns
+from sluice_components.compile.trees import Tree, add_ensemble, check_size, select_columns
 
 _LINKS: Final[dict[str, Link]] = {
     "binary": "binary",
@@ -46,7 +46,7 @@ def convert_lightgbm(graph: Graph, model: Any, features: Features) -> Answer:
     targets = int(header["num_tree_per_iteration"])
     trees = [_read_tree(one, place % targets) for place, one in enumerate(members)]
     trees, matrix = select_columns(graph, trees, features)
-    scores = add_trees(graph, trees, matrix.tensor)
+    scores = add_ensemble(graph, trees, matrix.tensor)
     if "average_output" in header:
         scores = graph.add("Div", scores, len(trees) / targets)
     objective = header.get("objective", "")

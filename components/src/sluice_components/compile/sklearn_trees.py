@@ -11,7 +11,7 @@ from sluice_components.compile.features import Features
 from sluice_components.compile.graph import Graph, NotCompiledError
 from sluice_components.compile.trees import (
     Tree,
-    add_trees,
+    add_ensemble,
     build_baseline,
     check_size,
     select_columns,
@@ -52,7 +52,7 @@ def convert_boosting(graph: Graph, model: Any, features: Features) -> Answer:
     ]
     trees, matrix = _round_inputs(graph, model, trees, features)
     baseline = build_baseline(model._raw_predict_init(np.zeros((1, len(features)))))  # noqa: SLF001
-    scores = add_trees(graph, baseline + trees, matrix)
+    scores = add_ensemble(graph, baseline + trees, matrix)
     return invert_link(graph, scores, _find_link(model))
 
 
@@ -67,7 +67,7 @@ def convert_histogram_boosting(graph: Graph, model: Any, features: Features) -> 
     check_size(sum(len(one.nodes) for stage in stages for one in stage))
     trees = [_read_nodes(one.nodes, target) for stage in stages for target, one in enumerate(stage)]
     trees, matrix = select_columns(graph, trees, features)
-    scores = add_trees(graph, build_baseline(baseline) + trees, matrix.tensor)
+    scores = add_ensemble(graph, build_baseline(baseline) + trees, matrix.tensor)
     return invert_link(graph, scores, _find_link(model))
 
 

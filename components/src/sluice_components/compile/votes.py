@@ -8,13 +8,14 @@ therefore share one double, each using its own bits.
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import numpy as np
 from sluice_package.portable.session_inputs import Array
 
 from sluice_components.compile.graph import Graph
-from sluice_components.compile.trees import Tree, add_trees
+from sluice_components.compile.trees import Tree, add_trees, in_leaf_order
 
 _EXACT_BITS: Final = 53
 _MOST_SHARING: Final = 4
@@ -26,17 +27,8 @@ _GROUP_VALUES: Final = 256
 
 def add_votes(graph: Graph, trees: list[Tree], matrix: str) -> str:
     """Return the sum of the leaf values of all trees for each row of a matrix of doubles."""
-    order = _order_rows(graph, trees[0], matrix)
     add = _add_numbers if trees[0].value.shape[1] == 1 else _add_classes
-    total = add(graph, trees, graph.add("Gather", matrix, order))
-    return graph.add("ScatterND", total, graph.add("Unsqueeze", order, [1]), total)
-
-
-def _order_rows(graph: Graph, tree: Tree, matrix: str) -> str:
-    """Order rows by their leaf in one tree. Adjacent similar rows make the forest 10% faster."""
-    leaves = add_trees(graph, [replace(tree, value=np.arange(len(tree.left)))], matrix)
-    flat = graph.add("Squeeze", leaves, [1])
-    return graph.add_many(2, "TopK", flat, graph.add("Shape", flat))[1]
+    return in_leaf_order(graph, trees, matrix, partial(add, graph, trees))
 
 
 def _add_numbers(graph: Graph, trees: list[Tree], matrix: str) -> str:

@@ -11,7 +11,7 @@ from sluice_components.compile.features import Features
 from sluice_components.compile.graph import Graph, NotCompiledError
 from sluice_components.compile.trees import (
     Tree,
-    add_trees,
+    add_ensemble,
     build_baseline,
     check_size,
     select_columns,
@@ -45,7 +45,7 @@ def convert_xgboost(graph: Graph, model: Any, features: Features) -> Answer:
         rounded = graph.add("Where", is_missing, np.float32(np.nan), rounded)
     link = _LINKS.get(learner["objective"]["name"], "identity")
     baseline = np.broadcast_to(_read_baseline(learner, link), max(one.target for one in trees) + 1)
-    scores = add_trees(graph, build_baseline(baseline) + trees, rounded, np.float32)
+    scores = add_ensemble(graph, build_baseline(baseline) + trees, rounded, np.float32)
     return invert_link(graph, scores, link, np.float32)
 
 

@@ -23,6 +23,7 @@ from sluice_components.predict.errors import UnknownModelError
 from sluice_components.predict.job import ModelChoice
 from sluice_components.register.repair import advise_repair
 from sluice_components.registry_address import find_local_path
+from sluice_components.registry_file import RegistryFile
 from sluice_components.retry import retry
 
 REGISTRY_PREFIX: Final = "models:"
@@ -126,6 +127,10 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
             hint=Text("run {sluice train}, or pass the right {--workspace} or {--registry}"),
             code="EmptyWorkspace",
         )
+    file = RegistryFile(tracking_uri)
+    number = named["number"] or file.find_alias(named["name"], named["alias"])
+    if number and (found := file.find_version(named["name"], number)):
+        return found
     client = retry(lambda: registry.connect(tracking_uri), RegistryUnavailableError)
     find = registry.version_by_alias if named["alias"] else registry.version_by_number
     found = find(client, named["name"], named["alias"] or named["number"])

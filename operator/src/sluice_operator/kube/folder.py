@@ -280,12 +280,18 @@ class FolderApiServer:
     def version(self) -> int:
         """The version of the newest write."""
         try:
-            return int((self.root / "version").read_bytes() or b"0")
+            file = os.open(f"{self.root}/version", os.O_RDONLY)  # polled often, and pathlib is slow
+            try:
+                return int(os.read(file, 2 * _VERSION_DIGITS) or b"0")
+            finally:
+                os.close(file)
         except (FileNotFoundError, ValueError):
             return self._highest_version()
 
     def keys(self, kind: Kind, namespace: str = "") -> Iterator[Key]:
         """Yield the namespace and name of every object, in sorted order."""
+        if not os.access(f"{self.root}/{kind.plural}", os.F_OK):  # most kinds have no objects
+            return
         folder = self.root / kind.plural
         for path in sorted(folder.glob(f"{namespace or '*'}/*.json")):
             if _CAN_BE_NAME.fullmatch(path.stem):

@@ -54,6 +54,8 @@ WATCHED_KINDS = (
 """Policies are polled last, so that none is missed that was written before a deployment."""
 WATCH_SECONDS = 0.1
 """The interval between polls of the files."""
+QUIET_POLLS = 10
+"""Polls after which the files are listed anyway, to notice manual edits."""
 REGISTRY_SECONDS = 2.0
 """The interval between lookups of the aliases that deployments follow."""
 POLL_INTERVALS = PollIntervals(
@@ -103,6 +105,7 @@ class Controller:
         """The last unexpected exception that was logged for each deployment."""
         self._now, self._heartbeat_file = clients.clock, home.root / "looked"
         self._heartbeat_at = datetime.min.replace(tzinfo=UTC)
+        self._objects, self._version = home.objects, -1
         self._watch = FolderWatch(home.objects, WATCHED_KINDS)
         store, pending_actions = ObjectCache(), PendingActions()
         self._clock, self._queue = clock, WorkQueue(clock)
@@ -155,8 +158,21 @@ class Controller:
         streams = self._streams.run() if self._streams else nullcontext()
         with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run(), self.audit.run():
             while not stop.is_set():
+                version = self._objects.version
                 self.reconcile_due()
-                stop.wait(WATCH_SECONDS)
+                self._wait_for_work(stop, version)
+
+    def _wait_for_work(self, stop: threading.Event, version: int) -> None:
+        """Watch only the version counter, which is much cheaper than listing all files."""
+        # A write increases the counter before it changes its file, so the last poll may have
+        # missed the change that ended the previous wait.
+        is_quiet, self._version = version == self._version, version
+        for _ in range(QUIET_POLLS if is_quiet else 1):
+            time.sleep(WATCH_SECONDS)
+            if stop.is_set() or self._queue.oldest_seconds or self._objects.version != version:
+                return
+            if self._gateway and self._gateway.has_changes():
+                return
 
     def reconcile_due(self) -> None:
         """Reconcile every deployment that is due."""

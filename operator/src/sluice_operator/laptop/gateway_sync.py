@@ -73,6 +73,10 @@ class GatewaySync:
         self._configure(name_of(body), settings)
         return build_access_conditions(policy)
 
+    def has_changes(self) -> bool:
+        """Return whether a token file differs from the one in force."""
+        return any(_read_or_explain(path) != file.in_force for path, file in self._files.items())
+
     def poll(self) -> tuple[Key, ...]:
         """Apply changed token files, and return the deployments whose status may be stale."""
         has_changed = False

@@ -54,6 +54,8 @@ UNKNOWN_PATH = (
     " /v1/models/NAME:predict, and labels to /v1/labels; this port accepts only HTTP requests, not"
     " gRPC"
 )
+_WATCHDOG = {"miss_timeout": "10s", "megamiss_timeout": "20s"}
+"""By default, each thread wakes ten times per second, for counters that nothing reads."""
 _REMOVED = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
 
 
@@ -115,6 +117,7 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
         },
         "dynamic_resources": {"cds_config": _watch_file(layout.clusters)},
         "static_resources": {"listeners": [_listener(layout)], "clusters": clusters},
+        "watchdogs": dict.fromkeys(("main_thread_watchdog", "worker_watchdog"), _WATCHDOG),
         "stats_flush_interval": STATS_FLUSH,
         "stats_config": {"stats_tags": [*fallback.STATS_TAGS, *users.STATS_TAGS]},
         "overload_manager": {"resource_monitors": [_connection_limit()]},
@@ -156,7 +159,7 @@ def build_routes(
         _direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
         _direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
     )
-    labels = [_label_route()] if has_labels else []
+    labels = [_label_route(path) for path in ("/v1/labels", "/v1/events")] if has_labels else []
     rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
     host = {"name": ROUTE_TABLE, "domains": ["*"], "routes": rules}
     table = {
@@ -167,10 +170,10 @@ def build_routes(
     return _resources([table])
 
 
-def _label_route() -> Json:
-    """Build the route for labels and events. Their server checks the token and the origin."""
+def _label_route(path: str) -> Json:
+    """Build a route for labels or events. Their server checks the token and the origin."""
     return {
-        "match": {"safe_regex": {"regex": "/v1/(labels|events)"}},
+        "match": {"path": path},
         "route": {"cluster": LABEL_CLUSTER, "timeout": REQUEST_TIMEOUT},
     }
 
@@ -352,7 +355,11 @@ def _http(layout: EnvoyLayout) -> Json:
         "rds": {"route_config_name": ROUTE_TABLE, "config_source": _watch_file(layout.routes)},
         "http_filters": [
             *checks,
-            *preview.build_routing_filters(),
+            # A route that configures a filter also enables it.
+            *(
+                one | {"disabled": True} if one["name"] == fallback.FILTER else one
+                for one in preview.build_routing_filters()
+            ),
             {"name": "router", "typed_config": router},
         ],
         "local_reply_config": {"mappers": access.build_reply_mappers()},

@@ -18,6 +18,8 @@ from sluice_core.local.process import Process
 
 CHECK_STARTING_SECONDS = 0.1
 CHECK_READY_SECONDS = 1.0
+CHECK_HEALTHY_SECONDS = 3.0
+"""The interval after a successful check. An exit is noticed at once, without a check."""
 MISSES_UNREADY = 3
 """Consecutive failed health checks after which a ready program becomes unready."""
 MISSES_HUNG = 30
@@ -145,6 +147,8 @@ class ProgramState:
     @property
     def pause_seconds(self) -> float:
         """The delay before the next health check."""
+        if self.ready and not (self.misses or self.starved):
+            return CHECK_HEALTHY_SECONDS
         waiting = not self.ready and not self.failed
         return CHECK_STARTING_SECONDS if waiting else CHECK_READY_SECONDS
 
@@ -222,7 +226,9 @@ class Supervisor:
             else:
                 before = process.cpu_time()
                 health = self._program.health()
-                activity = process.cpu_time().activity_since(before)
+                activity = (
+                    CpuActivity.IDLE if health.ready else process.cpu_time().activity_since(before)
+                )
                 self._set_state(self._state.after_health_check(health, activity))
 
     def _wait_for_wake_up(self, seconds: float) -> bool:

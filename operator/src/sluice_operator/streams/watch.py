@@ -46,6 +46,7 @@ from sluice_operator.streams.health import (
 from sluice_operator.streams.report import Report, parse_report
 
 TICK_SECONDS = 0.25
+IDLE_SECONDS = 1.0
 TIMEOUT_SECONDS = 2.0
 SILENCE_SECONDS = 10.0
 """How long the last report of a process is used while its requests time out."""
@@ -169,7 +170,7 @@ class StreamWatch:
 
         def poll_until_stopped() -> None:
             with ThreadPoolExecutor(THREADS, "streams") as pool:
-                while not stop.wait(TICK_SECONDS):
+                while not stop.wait(TICK_SECONDS if self._tracked else IDLE_SECONDS):
                     if is_leading():
                         self.poll_due(pool.submit)
                     else:

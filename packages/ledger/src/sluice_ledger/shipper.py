@@ -18,9 +18,11 @@ from sluice_ledger.blocks import BlockLedger, count_rows
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import Target
-from sluice_ledger.spool import BLOCKS, DAMAGED, BlockContent, SegmentContent, Spool
+from sluice_ledger.spool import BLOCKS, DAMAGED, BlockContent, SegmentContent, Spool, claim_segment
 
 POLL_SECONDS = 0.2
+IDLE_SECONDS = 2.0
+"""How often a shipper without new records looks for those that other processes have left."""
 FIRST_WAIT_SECONDS = 0.1
 MAX_WAIT_SECONDS = 5.0
 MAX_DRAIN_WAIT_SECONDS = 1.0
@@ -97,6 +99,7 @@ class Shipper:
         Records that could not be shipped stay in the spool for the next shipper.
         """
         self._stopping.set()
+        self._spool.written.set()
         if self._thread.ident is not None:
             self._thread.join(timeout)
         return not self._thread.is_alive()
@@ -119,13 +122,18 @@ class Shipper:
     def _run(self) -> None:
         failures_in_a_row = 0
         while not self._stopping.wait(backoff_seconds(failures_in_a_row, self._asked_seconds)):
-            failures_in_a_row = 0 if self._try_to_ship() else failures_in_a_row + 1
+            self._spool.written.clear()
+            failures_in_a_row = (
+                0 if self._try_to_ship(skips_claimed=True) else failures_in_a_row + 1
+            )
+            if not (failures_in_a_row or self._stopping.is_set()):
+                self._spool.written.wait(IDLE_SECONDS)
         self._try_to_ship()
         self._disconnect()
 
-    def _try_to_ship(self) -> bool:
+    def _try_to_ship(self, *, skips_claimed: bool = False) -> bool:
         try:
-            self._ship_all()
+            self._ship_all(skips_claimed=skips_claimed)
         except Exception as error:  # noqa: BLE001 - if the thread died, the disk would fill up
             self._asked_seconds = getattr(error, "retry_after_seconds", 0.0)
             if not self._state.last_error:  # log once per outage
@@ -139,12 +147,14 @@ class Shipper:
         self._state = replace(self._state, last_error="")
         return True
 
-    def _ship_all(self) -> None:
+    def _ship_all(self, *, skips_claimed: bool) -> None:
         self._spool.seal()
         if self._targets:
             self._connect()
         for segment in self._spool.segments():
-            self._ship(segment)
+            with claim_segment(segment) as is_free:
+                if is_free or not skips_claimed:
+                    self._ship(segment)
 
     def _ship(self, segment: Path) -> None:
         ledger = self._connect()

@@ -15,7 +15,8 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -95,6 +96,16 @@ def publish_abandoned(path: Path) -> bool:
     finally:
         os.close(descriptor)
     return True
+
+
+@contextmanager
+def claim_segment(path: Path) -> Iterator[bool]:
+    """Yield False if another shipper is busy with a sealed segment, to save duplicate work."""
+    with ExitStack() as stack:
+        is_free = True
+        with suppress(OSError):  # reading the segment reports the error
+            is_free = _try_lock(stack.enter_context(path.open("rb")).fileno())
+        yield is_free
 
 
 def _try_create(path: Path) -> Segment | None:
@@ -204,6 +215,8 @@ class Spool:
         self._segment_bytes = segment_bytes
         self._open: Segment | None = None
         self._lock = threading.Lock()
+        self.written = threading.Event()
+        """Set by each write of this object, to wake its shipper."""
 
     def write(self, predictions: Iterable[Prediction]) -> int:
         """Write the records to disk durably and atomically, and return how many there were.
@@ -315,6 +328,7 @@ class Spool:
                 self._append(b"".join(lines), kind)
             except OSError as error:
                 raise self._spool_error("write", error) from error
+        self.written.set()
 
     def _append(self, lines: bytes, kind: str) -> None:
         if self._open is not None and kind not in self._open.path.suffixes:

@@ -31,6 +31,7 @@ from sluice_monitor.skew.skew_watcher import SkewResources
 from sluice_monitor.watcher import Poll
 
 __all__ = ["ControllerSettings", "MonitorController", "Watched"]
+QUIET_PASSES: Final = 5
 MAX_POLLS_APART: Final = 5
 """A longer gap between passes is treated as a clock jump or a suspended machine."""
 SKEW_STOP_SECONDS: Final = 5
@@ -46,6 +47,8 @@ class ControllerSettings:
     """The namespaces to monitor. Empty means all."""
     poll_seconds: float = 30
     """The interval between passes."""
+    idle_seconds: float = 0
+    """A longer interval, for when nothing has changed in `QUIET_PASSES` passes."""
     feature_sources: tuple[str, ...] | None = None
     """Prefixes of the locations from which skew checks may read. None allows all."""
 
@@ -66,6 +69,8 @@ class MonitorController:
         self._reconcilers: dict[str, Reconciler] = {}
         self._poll = Poll(now=clock(), uptime=0, activity={})
         self._failures: dict[str, str] = {}
+        self._seen: object = None
+        self._quiet_passes = 0
         self._stop = threading.Event()
         self._skew = SkewResources(settings.feature_sources)
         self.last_pass_at: datetime | None = None
@@ -77,7 +82,8 @@ class MonitorController:
         while not stop.is_set():
             with self._log_failure("Monitor"):
                 self.run_once()
-            stop.wait(self._settings.poll_seconds)
+            idle = self._settings.idle_seconds if self._quiet_passes >= QUIET_PASSES else 0
+            stop.wait(max(self._settings.poll_seconds, idle))
         for reconciler in () if self._poll.error else self._reconcilers.values():
             reconciler.watcher.save()
         self.wait_for_skew(SKEW_STOP_SECONDS)
@@ -104,6 +110,9 @@ class MonitorController:
             for uid, body in living.items()
         }
         self._poll = self._poll_ledger(listed)
+        seen = (listed, dict(runs), self._poll.activity)
+        self._quiet_passes = self._quiet_passes + 1 if seen == self._seen else 0
+        self._seen = seen
         for uid, body in living.items():
             if self._stop.is_set():
                 return

@@ -30,9 +30,13 @@ class EventPeriod(NamedTuple):
 
 def measure_event_times(values: Values) -> EventTimes:
     """Return the quantiles of a timestamp column, rounded down to the minute."""
-    import pandas as pd  # noqa: PLC0415 - compiled models are served without it
+    if isinstance(values, np.ndarray) and values.dtype.kind == "M":
+        times = values[~np.isnat(values)].astype("datetime64[s]")
+    else:
+        import pandas as pd  # noqa: PLC0415 - compiled models are served without it
 
-    seconds = pd.DatetimeIndex(values).dropna().to_numpy("datetime64[s]").astype(np.int64)
+        times = pd.DatetimeIndex(values).dropna().to_numpy("datetime64[s]")
+    seconds = times.astype(np.int64)
     if not seconds.size:
         return ()
     return tuple(np.quantile(seconds // 60 * 60, LEVELS, method="nearest").tolist())

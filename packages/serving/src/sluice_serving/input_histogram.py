@@ -18,7 +18,7 @@ from sluice_package.buckets import bucket_range
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.number_sketch import NumberSketch
-from sluice_package.portable.columns import Columns, join_columns
+from sluice_package.portable.columns import Columns, count_rows, join_columns
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType
 
@@ -26,7 +26,7 @@ MAX_BINS = 10
 """The maximum number of bins per field."""
 MAX_FIELDS = 50
 """Only the first fields are counted, because each adds up to ten series per model server."""
-MAX_WAITING_REQUESTS = 64
+MAX_WAITING_REQUESTS = 256
 """The number of buffered requests that triggers binning."""
 MAX_WAITING_ROWS = 4096
 """The number of buffered rows that triggers binning."""
@@ -74,7 +74,7 @@ class InputHistogram:
         copies = {name: columns[name].copy() for name in self.fields} if copy else columns
         with self._lock:
             self._waiting.append(copies)
-            self._rows += len(next(iter(copies.values()), ()))
+            self._rows += count_rows(copies)
             is_due = len(self._waiting) >= MAX_WAITING_REQUESTS or self._rows >= MAX_WAITING_ROWS
         if is_due:
             self._flush()

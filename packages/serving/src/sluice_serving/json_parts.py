@@ -15,13 +15,16 @@ _ROWS = re.compile(
     rb'(?:\A|"(?:dataframe_records|instances|inputs|data)"\s*+:)\s*+\[(?=\s*+([\[{]))'
 )
 """The start of a list of objects or lists."""
+_ONLY_ROWS = re.compile(rb'\s*+(\[|{\s*+"(dataframe_records|instances)")')
+"""The start of a body that need not be searched for tensors."""
 _ROW_ENDS = {b"{": re.compile(rb"}\s*+,"), b"[": re.compile(rb"]\s*+,")}
 
 
 def load_request(text: bytes, part_bytes: int = PART_BYTES) -> Any:
     """Behave like `orjson.loads`, but parse tensor data or a list of rows in parts."""
     if len(text) > part_bytes:
-        skeleton, arrays = _extract_arrays(text, part_bytes)
+        is_rows = _ONLY_ROWS.match(text)
+        skeleton, arrays = (text, {}) if is_rows else _extract_arrays(text, part_bytes)
         with suppress(orjson.JSONDecodeError, TypeError, KeyError, AttributeError):
             if not arrays:
                 return _load_rows(text, part_bytes)

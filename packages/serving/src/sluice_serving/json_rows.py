@@ -46,6 +46,9 @@ ENVELOPES = (
 )
 
 
+_ENVELOPE_KEYS = tuple((one.value, one) for one in ENVELOPES)
+
+
 @dataclass(slots=True)
 class RecordRows:
     """One object per row."""
@@ -67,6 +70,8 @@ class RecordRows:
     def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
         """Validate the columns `names`. An absent field may be misspelt, so it is not null."""
         records = self.records
+        if (columns := table.parse_records(records)) is not None:
+            return columns
         try:
             if len(records) == 1:
                 values = {name: [records[0][name]] for name in names}
@@ -182,7 +187,11 @@ def read_json_rows(document: Any, body_format: BodyFormat) -> JsonRows:
 
 
 def _list_envelopes(document: dict[str, Any]) -> list[BodyFormat]:
-    return [key for key in ENVELOPES if type(document.get(key)) in {list, dict}]
+    return [
+        one
+        for key, one in _ENVELOPE_KEYS
+        if key in document and type(document[key]) in {list, dict}
+    ]
 
 
 def _looks_like_tensors(inputs: Any) -> bool:

@@ -11,7 +11,7 @@ from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.objective import Objective, read_objective
 from sluice_package.package import ModelPackage
-from sluice_package.portable.columns import Columns
+from sluice_package.portable.columns import Columns, count_rows
 from sluice_package.predictor import BasePredictor
 from sluice_package.subjects import find_subject_column
 
@@ -196,9 +196,7 @@ class ModelService:
         _check_deadline(identity)
         segments, subjects = None, None
         if not identity.fallback:
-            subjects = self.subjects.find(
-                identity, request.inputs, len(next(iter(columns.values())))
-            )
+            subjects = self.subjects.find(identity, request.inputs, count_rows(columns))
             self.histogram.add(columns, copy=False)
             segments = self.tagger.tag(request.inputs, columns) if self.recorder else None
         answer = predict_columns(self.predictor, columns)

@@ -122,10 +122,10 @@ class SpoolWriter:
             if fits:
                 self._queue.append(answered)
                 self._rows += rows
-        if fits:
-            self._wake.set()
-        else:
+        if not fits:
             self._drop(rows)
+        elif not self._wake.is_set():
+            self._wake.set()
 
     def close(self, within: float) -> bool:
         """Flush the queue and stop. Return False if that takes more than `within` seconds.

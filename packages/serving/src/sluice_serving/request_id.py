@@ -22,6 +22,16 @@ USER_HEADER = "x-sluice-user"
 SUBJECT_HEADER = "x-sluice-subject"
 SUBJECT_COLUMN_HEADER = "x-sluice-subject-column"
 MAX_ID_LENGTH = 256
+_ROUTING_HEADERS = frozenset(
+    {
+        MIRROR_HEADER,
+        FALLBACK_HEADER,
+        DEADLINE_HEADER,
+        USER_HEADER,
+        SUBJECT_HEADER,
+        SUBJECT_COLUMN_HEADER,
+    }
+)
 
 
 class GeneratedRequestId(str):
@@ -35,9 +45,9 @@ def generate_request_id() -> GeneratedRequestId:
     return GeneratedRequestId(uuid4())
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class RequestIdentity:
-    """The ID and routing metadata of a request."""
+    """The ID and routing metadata of a request. Not frozen, for speed."""
 
     request_id: str
     mirrored: bool
@@ -72,6 +82,8 @@ def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> Request
                 )
             ]
         )
+    if _ROUTING_HEADERS.isdisjoint(headers):
+        return RequestIdentity(request_id=request_id, mirrored=False)
     user = str(headers.get(USER_HEADER, "")).strip()
     subject = str(headers.get(SUBJECT_HEADER, "")).strip()
     return RequestIdentity(

@@ -54,12 +54,19 @@ class MatrixColumns(Mapping[str, Array]):
         return len(self.layout.names)
 
 
+def count_rows(columns: Columns) -> int:
+    """Return the length of the columns."""
+    if type(columns) is MatrixColumns:
+        return int(columns.matrix.shape[1])
+    return len(next(iter(columns.values()), ()))
+
+
 def stack_columns(columns: Columns, names: Sequence[str], dtype: str) -> Array:
     """Stack the named columns into a new matrix of shape [rows, names]."""
     if not isinstance(columns, MatrixColumns) or dtype != "float64":
         values = np.concatenate([columns[name] for name in names], dtype=dtype)
         return np.ascontiguousarray(values.reshape(len(names), -1).T)
-    if names == columns.layout.numbers:
+    if list(names) == columns.layout.numbers:
         return columns.matrix.T.copy()
     matrix = columns.matrix.take(list(map(columns.layout.places.get, names, repeat(0))), axis=0)
     for name in columns.others.keys() & names:
@@ -69,6 +76,8 @@ def stack_columns(columns: Columns, names: Sequence[str], dtype: str) -> Array:
 
 def join_columns(parts: Sequence[Columns], names: Collection[str]) -> dict[str, Array]:
     """Concatenate the named columns of several requests, in request order."""
+    if len(parts) == 1:
+        return {name: parts[0][name] for name in names}
     alike = [one for one in parts if isinstance(one, MatrixColumns)]
     if len(alike) == len(parts) and len({one.layout for one in alike}) == 1:
         others = {

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from .columns import count_rows
 from .output_rule import NO_RULE, OutputRule
 from .session_inputs import (
     Array,
@@ -21,6 +22,8 @@ TOLERANCE: Final = 1e-5
 """Absolute tolerance for probabilities, and relative tolerance for predicted numbers."""
 PART_ROWS: Final = 1024
 """Maximum rows per run, which bounds the memory used by intermediate tensors."""
+PART_ROWS_KEY: Final = "sluice.part_rows"
+"""The ONNX metadata with which a model that has narrow tensors allows more."""
 _PART_CHARACTERS: Final = 200_000
 """Maximum characters of free text per run, because each word needs a row of weights."""
 _FATAL_ONLY: Final = 4
@@ -94,6 +97,8 @@ class CompiledModel:
             raise SessionError(
                 f"ONNX Runtime cannot load the model: {error}", code="CompiledModelLoadFailed"
             ) from error
+        metadata = self._session.get_modelmeta().custom_metadata_map
+        self._part_rows = int(metadata.get(PART_ROWS_KEY, PART_ROWS))
         self._description = description
         self._inputs = description["inputs"]
         self._outputs = [output.name for output in self._session.get_outputs()]
@@ -117,7 +122,7 @@ class CompiledModel:
             SessionError: The original model cannot predict one of the rows.
         """
         outputs = self.run(columns)
-        if outputs.refused.any():
+        if np.count_nonzero(outputs.refused):
             raise SessionError(
                 f"row {int(outputs.refused.argmax())} has an unknown category, a missing value or"
                 " a very large number that the model cannot handle",
@@ -133,6 +138,8 @@ class CompiledModel:
         classes = self.classes[places].tolist()
         if outputs.probabilities is None:
             return classes, None
+        if len(places) == 1:
+            return classes, [outputs.probabilities.item(places.item())]
         return classes, outputs.probabilities[np.arange(len(places)), places].tolist()
 
     def run(self, columns: Columns) -> Outputs:
@@ -163,9 +170,9 @@ class CompiledModel:
             )
 
     def _run_in_parts(self, columns: Columns) -> list[Array]:
-        rows = len(next(iter(columns.values())))
-        if rows > PART_ROWS:
-            size = PART_ROWS
+        rows = count_rows(columns)
+        if rows > self._part_rows:
+            size = self._part_rows
         elif rows > 1 and count_characters(self._inputs, columns) > _PART_CHARACTERS:
             size = (rows + 1) // 2
         else:

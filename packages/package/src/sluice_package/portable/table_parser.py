@@ -1,9 +1,11 @@
 """Parses values by column into validated arrays, or reports all of their problems."""
 
+import struct
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from difflib import get_close_matches
-from itertools import chain
+from itertools import chain, compress, starmap
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -20,6 +22,7 @@ from .problems import (
 
 MAX_BLOCK_ROWS = 256
 """Up to this many rows, the overhead of a numpy call exceeds the cost of processing the values."""
+_FEW_ROWS = 16
 MAX_EXACT_INTEGER = 2**53 - 1
 NO_ROWS = "has no rows; send at least one"
 Values: TypeAlias = Mapping[str, list[Any]]
@@ -81,6 +84,23 @@ class TableParser:
             raise InvalidInputError(problems)
         return columns if matrix is None else MatrixColumns(self._layout, matrix, columns)
 
+    def parse_records(self, records: Sequence[Mapping[str, Any]]) -> Columns | None:
+        """Return the columns of valid records, or None if `parse_known` must check them.
+
+        This visits each record once for all of its numbers, instead of once per column.
+        """
+        try:
+            if (matrix := self._numbers.parse_records(records)) is None:
+                return None
+            others = {
+                name: self._parsers[name](list(map(itemgetter(name), records)))
+                for name in self._layout.others
+            }
+        except (KeyError, InvalidValueError):
+            return None
+        columns = MatrixColumns(self._layout, matrix, others)
+        return columns if len(records) <= MAX_BLOCK_ROWS else dict(columns)
+
     def find_name_problems(self, names: Sequence[str]) -> list[RequestProblem]:
         """Check the input names in linear time. Only a few get a costly spelling suggestion."""
         given = Counter(names)
@@ -115,10 +135,12 @@ class TableParser:
 
 
 class _NumberBlock:
-    """Validates the numbers of a few rows as one matrix. Column parsers handle unclear cases."""
+    """Validates the numeric columns as one matrix. Column parsers handle unclear cases."""
 
     def __init__(self, rules: Sequence[ColumnRule]) -> None:
         self._names = [one.name for one in rules]
+        self._pick = itemgetter(*self._names) if len(rules) > 1 else None
+        self._pack = struct.Struct(f"{len(rules)}d").pack
         bounds = np.array([_find_bounds(one) for one in rules], dtype=np.float64).reshape(-1, 2)
         self._lowest, self._highest = bounds[:, :1].copy(), bounds[:, 1:].copy()
         self._nullable = np.array([[one.nullable] for one in rules])
@@ -137,9 +159,27 @@ class _NumberBlock:
             return None
         return matrix if self._fits(matrix) else None
 
+    def parse_records(self, records: Sequence[Mapping[str, Any]]) -> Array | None:
+        """Like `parse`, for one mapping per row. An absent field raises KeyError."""
+        if (pick := self._pick) is None:
+            return None
+        try:
+            packed = bytearray().join(starmap(self._pack, map(pick, records)))
+        except (struct.error, OverflowError):  # null, or not a number
+            return None
+        rows = np.frombuffer(packed).reshape(len(records), -1)
+        doubtful: Iterable[Mapping[str, Any]] = records
+        if len(records) > _FEW_ROWS:  # a boolean is packed as 0 or 1
+            doubtful = compress(records, ((rows == 0) | (rows == 1)).any(axis=1).tolist())
+        if not NUMBERS.issuperset(map(type, chain.from_iterable(map(pick, doubtful)))):
+            return None
+        matrix = np.ascontiguousarray(rows.T)
+        return matrix if self._fits(matrix) else None
+
     def _fits(self, matrix: Array) -> bool:
         within = (matrix >= self._lowest) & (matrix <= self._highest)
-        if not (within.all() or (within | (np.isnan(matrix) & self._nullable)).all()):
+        is_within = np.count_nonzero(within) == within.size  # several times faster than `all`
+        if not (is_within or (within | (np.isnan(matrix) & self._nullable)).all()):
             return False
         return not (self._whole.size and (matrix[self._whole] % 1 > 0).any())
 

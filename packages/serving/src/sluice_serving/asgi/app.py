@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import orjson
+from prometheus_client import make_asgi_app
 
 from sluice_serving.asgi.metrics import ServerMetrics
 from sluice_serving.errors import HttpError
@@ -65,6 +66,11 @@ class ModelApp:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one HTTP request."""
         await handle_request(self._dispatch, scope, receive, send, self._find_model)
+
+    async def export_metrics(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handle a scrape. This is a second ASGI application, for another port."""
+        self._metrics.flush()
+        await make_asgi_app()(scope, receive, send)
 
     async def _find_model(self, name: str, version: str | None) -> ServedModel | None:
         return (

@@ -1,11 +1,13 @@
 """The HTTP metrics of the server, with MLServer's names and labels."""
 
 import time
-from functools import cache, partial
+from collections import defaultdict
+from functools import partial
 
 from prometheus_client import Counter, Gauge, Histogram, Summary
 
 APP_NAME = "mlserver"
+MAX_WAITING = 128
 _ROUTE = ("method", "path", "status_code", "app_name")
 _MODEL = ("model", "version")
 REQUESTS = Counter("rest_server_requests", "HTTP requests", _ROUTE)
@@ -19,10 +21,15 @@ MODEL_SECONDS = Summary("model_infer_request_duration", "Duration of inference r
 
 
 class ServerMetrics:
-    """Counts the requests for one model. Use it only from the event loop."""
+    """Counts the requests for one model. Use it only from the event loop.
+
+    Durations are collected in lists, because adding them to the metrics together is much cheaper.
+    """
 
     def __init__(self, model: str) -> None:
         self._model = model
+        self._routes = defaultdict[tuple[str, str, int], list[float]](list)
+        self._inferences = defaultdict[tuple[str | None, bool], list[float]](list)
         self._open = {"GET": 0, "POST": 0}
         for method in self._open:
             IN_PROGRESS.labels(method, APP_NAME).set_function(
@@ -37,23 +44,28 @@ class ServerMetrics:
     def end_request(self, method: str, path: str, status: int, began: float) -> None:
         """Count a response."""
         self._open[method] -= 1
-        count, seconds = _bind_route(method, path, status)
-        count.inc()
-        seconds.observe(time.perf_counter() - began)
+        durations = self._routes[method, path, status]
+        durations.append(time.perf_counter() - began)
+        if len(durations) >= MAX_WAITING:
+            self.flush()
 
     def count_inference(self, version: str | None, began: float, *, succeeded: bool) -> None:
         """Count a call of the model."""
-        successes, failures, seconds = _bind_model(self._model, str(version))
-        (successes if succeeded else failures).inc()
-        seconds.observe(time.perf_counter() - began)
+        self._inferences[version, succeeded].append(time.perf_counter() - began)
+
+    def flush(self) -> None:
+        """Bring the metrics up to date. Call this before each scrape."""
+        while self._routes:
+            route, durations = self._routes.popitem()
+            REQUESTS.labels(*route, APP_NAME).inc(len(durations))
+            _observe(SECONDS.labels(*route, APP_NAME), durations)
+        while self._inferences:
+            (version, succeeded), durations = self._inferences.popitem()
+            SUCCESSES.labels(self._model, version).inc(len(durations) if succeeded else 0)
+            FAILURES.labels(self._model, version).inc(0 if succeeded else len(durations))
+            _observe(MODEL_SECONDS.labels(self._model, version), durations)
 
 
-@cache
-def _bind_route(method: str, path: str, status: int) -> tuple[Counter, Histogram]:
-    labels = (method, path, status, APP_NAME)
-    return REQUESTS.labels(*labels), SECONDS.labels(*labels)
-
-
-@cache
-def _bind_model(*labels: str) -> tuple[Counter, Counter, Summary]:
-    return SUCCESSES.labels(*labels), FAILURES.labels(*labels), MODEL_SECONDS.labels(*labels)
+def _observe(metric: Histogram | Summary, durations: list[float]) -> None:
+    for seconds in durations:
+        metric.observe(seconds)

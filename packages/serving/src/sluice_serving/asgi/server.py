@@ -10,13 +10,12 @@ from pathlib import Path
 from types import FrameType
 
 import uvicorn
-from prometheus_client import make_asgi_app
 from typing_extensions import override
 
 from sluice_serving.asgi.app import ModelApp
+from sluice_serving.asgi.protocol import JoiningProtocol
 from sluice_serving.asgi.settings import ModelSettings, ServerSettings, read_settings
 from sluice_serving.errors import SettingsError
-from sluice_serving.http_parser import HttpProtocol
 from sluice_serving.http_response import Receive, Scope, Send
 from sluice_serving.interpreter import tune_interpreter
 from sluice_serving.served_model import ServedModel
@@ -61,17 +60,15 @@ async def serve(folder: Path) -> None:
     model = ServedModel(wanted.name, wanted.parameters.extra)
     sockets = [_listen(settings.host, port) for port in (settings.http_port, settings.metrics_port)]
     http_port, metrics_port = (one.getsockname()[1] for one in sockets)
-    apps = {
-        http_port: trace_http(ModelApp(model, settings.server_name, wanted.parameters.version)),
-        metrics_port: make_asgi_app(),
-    }
+    served = ModelApp(model, settings.server_name, wanted.parameters.version)
+    apps = {http_port: trace_http(served), metrics_port: served.export_metrics}
 
     async def app(scope: Scope, receive: Receive, send: Send) -> None:
         await apps[scope["server"][1]](scope, receive, send)
 
     config = uvicorn.Config(
         app,
-        http=HttpProtocol,
+        http=JoiningProtocol,
         ws="none",
         lifespan="off",
         log_config=None,

@@ -17,6 +17,7 @@ from sluice_components.registry import (
     version_by_number,
 )
 from sluice_components.registry_address import sqlite_uri
+from sluice_components.registry_file import RegistryFile
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import REGISTRY_PREFIX, Revision
 from sluice_operator.local.model_servers import Resolve, resolve_path
@@ -31,8 +32,6 @@ from sluice_operator.registry.interface import (
 from sluice_operator.registry.uri import parse_version
 from sluice_package.errors import PackageError
 from sluice_package.package import ModelPackage
-
-from sluice.services.installation.registry_file import RegistryFile
 
 
 def tracking_uri(workspace: Path) -> str:
@@ -98,8 +97,9 @@ class WorkspaceRegistry:
 
     def get_alias(self, name: str, alias: str) -> ModelVersion:
         """See `ModelRegistry`."""
-        if version := self._file.find_alias(name, alias):
-            return version
+        number = self._file.find_alias(name, alias)
+        if number and (tags := self._file.read_tags(name, number)) is not None:
+            return ModelVersion(number=number, digest=tags.get(DIGEST_TAG, ""), tags=tags)
         with self._open() as client:
             found = client.get_model_version_by_alias(name, alias)
         return ModelVersion(

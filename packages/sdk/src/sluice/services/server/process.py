@@ -74,7 +74,7 @@ from sluice.services.server.views import fill_on_resolve
 
 PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
-MONITOR_SETTINGS: Final = ControllerSettings(poll_seconds=1)
+MONITOR_SETTINGS: Final = ControllerSettings(poll_seconds=1, idle_seconds=3)
 MONITOR_STOP_SECONDS: Final = 10
 SLOW_STOP_SECONDS: Final = 25
 """After this long, the log shows what each thread waits for. `sluice down` gives up soon after."""

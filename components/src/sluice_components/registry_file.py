@@ -13,7 +13,6 @@ from typing import Any, Final
 from sluice_components.moved_registry import update_paths
 from sluice_components.registry import DIGEST_TAG, RegisteredVersion
 from sluice_components.registry_address import find_local_path, sqlite_file
-from sluice_operator.registry.interface import ModelVersion
 
 _MAX_TAG_LENGTH: Final = 5_000
 _BUSY_SECONDS: Final = 20
@@ -36,24 +35,22 @@ class RegistryFile:
         rows = self._run(f"SELECT name, alias, version {_ALIASES}")
         return None if rows is None else {(name, alias): str(one) for name, alias, one in rows}
 
-    def find_alias(self, name: str, alias: str) -> ModelVersion | None:
-        """Return the version that has an alias."""
+    def find_alias(self, name: str, alias: str) -> str | None:
+        """Return the number of the version that has an alias."""
         rows = self._run(f"SELECT version {_ALIASES} AND name = ? AND alias = ?", name, alias)
-        if not rows or (tags := self._read_tags(name, number := str(rows[0][0]))) is None:
-            return None
-        return ModelVersion(number=number, digest=tags.get(DIGEST_TAG, ""), tags=tags)
+        return str(rows[0][0]) if rows else None
 
     def find_version(self, name: str, number: str) -> RegisteredVersion | None:
         """Return a version whose source is a local directory."""
-        rows = self._run(f"SELECT source, run_id {_VERSION}", name, number)
-        if not rows or (tags := self._read_tags(name, number)) is None:
+        rows = self._run(f"SELECT source, run_id, version {_VERSION}", name, number)
+        if not rows or (tags := self.read_tags(name, number)) is None:
             return None
-        source, run = rows[0]
+        source, run, version = rows[0]
         if not (source and (path := find_local_path(source)) and path.is_absolute()):
             return None
         digest = tags.get(DIGEST_TAG, "")
         return RegisteredVersion(
-            name=name, version=number, run=run or "", source=str(path), digest=digest
+            name=name, version=str(version), run=run or "", source=str(path), digest=digest
         )
 
     def set_alias(self, name: str, alias: str, version: str) -> bool:
@@ -74,7 +71,8 @@ class RegistryFile:
             self._run(statement, key, value, name, version)
         )
 
-    def _read_tags(self, name: str, version: str) -> dict[str, str] | None:
+    def read_tags(self, name: str, version: str) -> dict[str, str] | None:
+        """Return the tags of a version."""
         rows = self._run(f"SELECT key, value {_TAGS}", name, version)
         return None if rows is None else dict(rows)
 
