@@ -21,7 +21,7 @@ PARTS ?= parts
 BESIDE ?= test-servers-beside
 
 .DEFAULT_GOAL := help
-.PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench wheel docs oracles clean \
+.PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench fuzz wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants coverage \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
@@ -152,6 +152,10 @@ demo: .venv/.synced ## Run the demo: train, serve and roll out three candidates;
 
 bench: init ## Run every benchmark; prints tables and writes JSON to build/bench
 	$(RUN) python tools/bench/run.py
+
+fuzz: .venv/.synced ## Fuzz the request, label and stream parsers with Atheris; FUZZ_SECONDS=600 is per parser
+	for target in requests labels streams; do PYTHONPATH=tests $(RUN) --with atheris==3.0.0 \
+		python -m support.fuzzing $$target -max_total_time=$${FUZZ_SECONDS:-60} || exit 1; done
 
 wheel: $(UV) ## Build a single wheel for pip in build/wheel
 	$(UV) build --quiet --wheel distribution --out-dir build/wheel

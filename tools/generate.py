@@ -17,6 +17,7 @@ os.environ.pop("SLUICE_COMPONENTS_IMAGE", None)  # committed files use the defau
 from tools.chart import target  # noqa: E402 - after the two lines above
 from tools.page import (  # noqa: E402
     command,
+    constraints,
     deployment,
     error_code,
     manifest,
@@ -29,6 +30,7 @@ from tools.page import (  # noqa: E402
 
 TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
     {
+        "constraints.txt": constraints.export,
         "docs/reference/sluice-yaml.schema.json": project.schema,
         "docs/reference/sluice-yaml.md": project.page,
         "docs/reference/modeldeployment.schema.json": deployment.schema,

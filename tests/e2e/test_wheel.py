@@ -26,6 +26,7 @@ from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
 PIP = (ROOT / ".uv" / "bin" / "pip", "--python", sys.executable)
+TOOL_OPTIONS = ("--quiet", "--python", sys.executable, "--constraints", ROOT / "constraints.txt")
 CHURN = "/deployments/default/churn"
 SCREENS = (
     *("/", "/incidents", "/features", "/audit", CHURN),
@@ -124,7 +125,7 @@ def environment(wheel, tmp_path_factory) -> dict[str, str]:
         # bytecode is written on first use, which takes less time than compiling every library
         "PYTHONDONTWRITEBYTECODE": "",
     }
-    run(UV, "tool", "install", "--quiet", "--python", sys.executable, wheel, env=variables)
+    run(UV, "tool", "install", *TOOL_OPTIONS, wheel, env=variables)
     return variables
 
 
@@ -184,7 +185,7 @@ def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment
 def python_from_url(environment, git_url, monkeypatch):
     """The Python of an installation from a Git URL, without the calls that macOS lacks."""
     # replacing Sluice in the same environment keeps the bytecode of its libraries
-    options = ("--quiet", "--python", sys.executable, "--with", "ipykernel")
+    options = (*TOOL_OPTIONS, "--with", "ipykernel")
     run(UV, "tool", "install", *options, "--reinstall-package", "sluice", git_url, env=environment)
     python = find_python(environment)
     (libraries,) = python.parents[1].glob("lib/*/site-packages")

@@ -307,3 +307,30 @@ def test_class_probabilities_are_returned_on_request(client, as_bytes):
     wanted = triton.InferRequestedOutput("probabilities", binary_data=as_bytes)
     answer = client.infer("loans", tensors(as_bytes=True), outputs=[wanted])
     assert answer.as_numpy("probabilities").tolist() == loan_model().predict_proba(FRAME).tolist()
+
+
+@pytest.mark.parametrize(
+    ("start", "item", "count", "end", "limit"),
+    [
+        (b"[", b"{},", 20_000_000, b"{}]", "8,000,000 values"),
+        (b"[", b"1,", 1_000_000, b"1]", "1,000,000"),
+        (b'{"instances":[{"age":[', b"1,", 1_000_000, b"1]}]}", "1,000,000"),
+        (b'{"inputs":{"age":[', b"1,", 1_000_000, b"1]}}", "1,000,000"),
+        (b'{"age":', b"[", 1000, b"]" * 1000 + b"}", "300 levels"),
+    ],
+    ids=["values", "rows", "table", "columns", "depth"],
+)
+def test_a_small_body_that_would_take_much_memory_is_rejected(
+    server, start, item, count, end, limit
+):
+    answer = sent(server, gzip.compress(start + item * count + end, 1), content_encoding="gzip")
+    assert answer.status_code == 422
+    assert_message(answer.json()["error"], limit)
+
+
+def test_binary_tensors_have_the_same_limit_on_values(server):
+    size = 9_000_000
+    tensor = {"name": "unused", "shape": [size], "datatype": "BOOL"}
+    head = json.dumps({"inputs": [tensor | {"parameters": {"binary_data_size": size}}]}).encode()
+    answer = sent(server, head + bytes(size), inference_header_content_length=str(len(head)))
+    assert_message(answer.json()["error"], "8,000,000 values")

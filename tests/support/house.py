@@ -77,3 +77,9 @@ def commands(program: str) -> Iterator[tuple[str, str]]:
         for line in named:
             if line.startswith(f"{program} "):
                 yield str(page.relative_to(ROOT)), line.partition("#")[0].strip()
+
+
+def read_image_versions(folder: str) -> dict[str, str]:
+    """The locked version of each library for the images' Python. Later ones may get a newer one."""
+    packages = tomllib.loads((ROOT / folder / "uv.lock").read_text())["package"]
+    return {one["name"]: one["version"] for one in reversed(packages)}

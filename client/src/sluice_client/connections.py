@@ -68,6 +68,7 @@ class Connections(Generic[Http]):
         self._pools: dict[_Key, _Pool[Http]] = {}
         if given is None:
             self._tls = _load_authorities()
+            self._tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as before 3.13, for older CAs
             self._create(url.host)  # reports invalid settings, and imports outside of any timeout
 
     def send(self: "Connections[httpx.Client]", request: Request) -> httpx.Response:

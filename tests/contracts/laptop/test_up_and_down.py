@@ -1,6 +1,8 @@
 """Starting and stopping an installation: one instance, on its own port, without leftovers."""
 
 import json
+import os
+import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +13,7 @@ import sluice
 from sluice.services.installation.local import control as local
 from sluice_operator.laptop.lock import lock_owner_pid
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
+from support.eventually import eventually
 from support.local.world import IMMEDIATE, START_SECONDS, Laptop, children_of, is_alive
 from support.messages import assert_message
 from support.serving.process import free_ports
@@ -109,5 +112,23 @@ def test_a_missing_serving_runtime_is_reported(nothing_up, monkeypatch):
     monkeypatch.setenv("SLUICE_SERVING_PYTHON", "/no/such/python")
     refused = nothing_up.run(*nothing_up.up_words())
     assert refused.code == 1
-    assert_code(refused.err, "ServingRuntimeNotInstalled", "/no/such/python", "`make init`")
+    assert_code(
+        refused.err, "ServingRuntimeNotInstalled", "/no/such/python", "SLUICE_SERVING_PYTHON"
+    )
     assert lock_owner_pid(nothing_up.home) is None
+
+
+def test_up_keeps_its_address_after_a_crash_and_a_failed_start_but_not_after_down(nothing_up):
+    laptop, host = nothing_up, "127.0.0.2"
+    laptop.sluice(*laptop.up_words(), "--host", host)
+    pids = [laptop.controller(), *children_of(laptop.controller())]
+    os.kill(pids[0], signal.SIGKILL)
+    eventually(lambda: not any(map(is_alive, pids)))
+    plain = ("up", "--workspace", str(laptop.folder / "workspace"))
+    with socket.create_server((host, laptop.port)):
+        assert "PortTaken" in laptop.run(*plain).err
+
+    assert f"http://{host}:{laptop.port}/" in laptop.sluice(*plain)
+
+    laptop.sluice("down")
+    assert local.choose_address(laptop.home.root, None, None) == (9000, "127.0.0.1")

@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
 
 import pytest
 from sluice_client import AsyncPredictor, InvalidInputError, Predictor
@@ -86,3 +87,30 @@ def test_the_proxy_is_bypassed_in_a_pod_and_for_a_listed_network(
         Predictor(f"http://{host}", "loans")
     monkeypatch.setenv(variable, value)
     Predictor(f"http://{host}", "loans").close()
+
+
+@pytest.mark.parametrize("turns", range(1, 5))
+def test_a_connection_that_expires_as_a_request_begins_loses_no_request(url, monkeypatch, turns):
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr("httpcore._async.http11.time", clock)
+
+    async def send_two():
+        async with AsyncPredictor(url, "loans", retries=0) as model:
+            await model.metadata()
+            first = asyncio.create_task(model.metadata())
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            clock.monotonic = lambda: 60
+            return await model.metadata(), await first
+
+    assert all(one.revision for one in asyncio.run(send_two()))
+
+
+def test_concurrent_requests_share_a_limited_number_of_connections(url, monkeypatch):
+    monkeypatch.setattr("sluice_client.connections.MAX_CONNECTIONS", 3)
+
+    async def send_many():
+        async with AsyncPredictor(url, "loans") as model:
+            return await asyncio.gather(*(model.metadata() for _ in range(20)))
+
+    assert len({one.revision for one in asyncio.run(send_many())}) == 3

@@ -7,7 +7,7 @@ from itertools import chain
 
 import pytest
 from sluice_base.version import VERSION
-from support.house import OWN_LOCKS, ROOT, UNITS, files, version
+from support.house import OWN_LOCKS, ROOT, UNITS, files, read_image_versions, version
 from support.imports import list_imports
 
 MACHINE_PATH = re.compile(r"(?<![\w.$}>])/(?:work|root|home)/\w|\bshared/")
@@ -120,13 +120,7 @@ def test_seldon_core_stays_the_last_release_under_the_apache_licence() -> None:
 
 
 def test_both_environments_open_the_same_pickles() -> None:
-    ours, theirs = (
-        {
-            package["name"]: package["version"]
-            for package in tomllib.loads(path.read_text())["package"]
-        }
-        for path in (ROOT / "uv.lock", ROOT / "packages" / "serving" / "uv.lock")
-    )
+    ours, theirs = map(read_image_versions, (".", "packages/serving"))
     for name in ("scikit-learn", "pandas", "numpy", "cloudpickle"):
         assert ours[name] == theirs[name], name
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.charts.dockerfile import Instruction, instructions, is_in_context, name_of, paths
-from support.house import ROOT, files
+from support.house import ROOT, files, read_image_versions
 
 NAMES = {
     *("sluice-components", "sluice-ledger", "sluice-mlflow", "sluice-operator"),
@@ -127,15 +127,9 @@ def test_images_share_the_layers_of_their_common_libraries() -> None:
 def test_libraries_shared_by_steps_and_model_server_are_locked_identically() -> None:
     text = (ROOT / "components" / "Dockerfile").read_text()
     shared = set(re.findall(r"--(?:no|only)-install-package=([\w-]+)", text))
-    locks = (
-        tomllib.loads((ROOT / unit / "uv.lock").read_text()) for unit in (".", "packages/serving")
-    )
-    steps, server = (
-        {(one["name"], one["version"]) for one in lock["package"] if one["name"] in shared}
-        for lock in locks
-    )
-    assert steps == server
-    assert {name for name, _ in steps} == shared
+    steps, server = map(read_image_versions, (".", "packages/serving"))
+    assert shared
+    assert {name: steps[name] for name in shared} == {name: server[name] for name in shared}
 
 
 def test_uv_is_locked_with_digests() -> None:
@@ -152,10 +146,10 @@ def test_uv_matches_the_project_version() -> None:
 
 def test_the_mlflow_server_version_matches_its_clients() -> None:
     served, asked = (
-        [name for name in project["dependencies"] if name.startswith("mlflow==")]
-        for project in (
-            tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"]
-            for folder in ("tools/images/mlflow", "components")
+        [one["version"] for one in lock["package"] if one["name"] == "mlflow"]
+        for lock in (
+            tomllib.loads((ROOT / folder / "uv.lock").read_text())
+            for folder in ("tools/images/mlflow", ".")
         )
     )
     assert served == asked != []

@@ -40,7 +40,7 @@ def test_the_ledger_client_uses_the_proxy_and_names_it_without_credentials(proxy
             "ledger.example",
             f"http://{place}",
             503,
-            mask=[r"<!DOCTYPE[^;]*"],
+            mask=[r"(?s)<!DOCTYPE.*(?=;)"],
         ),
     ):
         ledger.last_arrival()

@@ -1,3 +1,4 @@
+import re
 import sqlite3
 
 import pytest
@@ -49,7 +50,7 @@ def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
         connection.set_trace_callback(None)
         explain = (f"EXPLAIN QUERY PLAN {one}".replace("Inf", "9e999") for one in set(statements))
         steps = {step for one in explain for *_, step in connection.execute(one)}
-    scans = {step for step in steps if "SCAN" in step and "CONSTANT" not in step}
+    scans = {step for step in steps if "SCAN" in step and not re.search("CONSTANT|VALUES", step)}
     tables = {step.split()[1] for step in scans}
     first_row_only = {"erased", "erased_subject"}
     small = {"position", "wanted", "asked", "json_each", "namespace", "subject_key"}

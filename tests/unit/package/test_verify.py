@@ -124,7 +124,10 @@ def test_a_missing_path_is_not_a_package(tmp_path):
 def test_a_damaged_manifest_is_an_error_of_its_own(package, content):
     (package / "manifest.json").write_bytes(content)
     with raises(
-        DamagedManifestError, "DamagedManifest", "manifest.json", mask=[r"maximum recursion[\w ]*"]
+        DamagedManifestError,
+        "DamagedManifest",
+        "manifest.json",
+        mask=[r"(maximum recursion|Stack overflow \(.*?\))[\w ]*"],
     ):
         verify(package)
 

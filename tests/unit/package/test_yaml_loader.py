@@ -32,12 +32,12 @@ def test_aliases_are_expanded() -> None:
         ("a: &a\n  b:\n  - *a\n", "RecursiveYamlAlias", ("line 3", "*a")),
         ("a: " + "{b: " * MAX_DEPTH + "}" * MAX_DEPTH, "YamlTooDeep", ("line 1", 100)),
         ("a: " + "9" * 5000, "InvalidYamlValue", (4300,)),
-        ("born: 1999-02-31", "InvalidYamlValue", ("day is out of range",)),
+        ("born: 1999-02-31", "InvalidYamlValue", ("day ",)),
     ],
     ids=["aliases", "merge", "recursive", "deep", "number", "date"],
 )
 def test_input_over_a_limit_is_rejected_with_one_line(text, code, names) -> None:
-    with raises(YamlLimitError, code, *names, mask=["Exceeds the limit.*"]) as error:
+    with raises(YamlLimitError, code, *names, mask=["Exceeds the limit.*", "day .*"]) as error:
         load_yaml_documents(text)
     assert "\n" not in str(error.value)
 

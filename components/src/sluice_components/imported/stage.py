@@ -20,6 +20,7 @@ from sklearn.exceptions import InconsistentVersionWarning
 from sluice_base.environment import NO_TELEMETRY, set_defaults
 from sluice_base.text import Text
 from sluice_package.atomic_write import write_atomically
+from sluice_package.bytecode import BYTECODE_HINT, find_foreign_bytecode
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract
 from sluice_package.digest import canonical_json
@@ -129,6 +130,8 @@ def _import(
     stored = copy_model(path, scratch / SOURCE)
     shutil.copytree(scratch / SOURCE, to / SOURCE)
     notes = list(compare_versions(to / SOURCE))
+    if problem := find_foreign_bytecode(scratch / SOURCE):
+        raise ModelImportError(problem, hint=BYTECODE_HINT, code="PythonMismatch")
     source, known = _load(scratch / SOURCE, stored, notes)
 
     on_step("reading the sample")

@@ -1,5 +1,6 @@
 """An HTTP client that retries transient failures and sends credentials only to their origin."""
 
+import ssl
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 import urllib3
+from sluice_base.network import accept_legacy_certificates
 from urllib3.exceptions import (
     ConnectTimeoutError,
     DecodeError,
@@ -195,11 +197,12 @@ def _open_pool(address: str) -> urllib3.PoolManager:
     """Create a connection pool that honors `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`."""
     place = urlsplit(address)
     proxy = getproxies().get(place.scheme) or getproxies().get("all")
+    trust = accept_legacy_certificates(ssl.create_default_context())
     if proxy is None or proxy_bypass(place.hostname or ""):
-        return urllib3.PoolManager(timeout=_TIMEOUT)
+        return urllib3.PoolManager(timeout=_TIMEOUT, ssl_context=trust)
     login = parse_url(proxy).auth
     headers = make_headers(proxy_basic_auth=unquote(login)) if login else None
-    return urllib3.ProxyManager(proxy, timeout=_TIMEOUT, proxy_headers=headers)
+    return urllib3.ProxyManager(proxy, timeout=_TIMEOUT, proxy_headers=headers, ssl_context=trust)
 
 
 def _find_end(address: str, answer: urllib3.BaseHTTPResponse) -> str:

@@ -6,6 +6,7 @@ adds no finalizers or annotations and an idle object costs nothing.
 
 import asyncio
 import contextlib
+import ssl
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import Any, cast
 
 import aiohttp
 import kopf
+from sluice_base.network import accept_legacy_certificates
 from sluice_kube.client import build_path
 from sluice_kube.error_response import RequestInfo
 from sluice_kube.login import Login, login
@@ -96,11 +98,17 @@ def _listen(registry: kopf.OperatorRegistry, kind: Kind, on_event: OnEvent) -> N
         on_event(kind, event["type"] or "", event["object"])
 
 
+class _Connection(kopf.ConnectionInfo):
+    @override
+    def as_ssl_context(self) -> ssl.SSLContext:
+        return accept_legacy_certificates(super().as_ssl_context())
+
+
 def connection(known: Login) -> kopf.ConnectionInfo:
     """Convert the operator's credentials to kopf's connection format."""
     header = str(known.get_api_key_with_prefix("authorization") or "")
     scheme, _, token = header.rpartition(" ")
-    return kopf.ConnectionInfo(
+    return _Connection(
         server=known.host,
         ca_path=known.ssl_ca_cert,
         insecure=not known.verify_ssl,

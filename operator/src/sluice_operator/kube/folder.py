@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
+from pydantic_core import to_json
 from sluice_base.times import format_timestamp
 from sluice_core.errors import DamagedError
 from sluice_kube.errors import (
@@ -458,7 +459,7 @@ class FolderApiServer:
         saved = record.with_changes(
             system=record.system | {"resourceVersion": self._next_version()}
         )
-        content = json.dumps(_format(saved), indent=1, ensure_ascii=False).encode()
+        content = to_json(_format(saved), indent=1)  # `json` indents in pure Python
         write_atomically(self.path(kind, object_key(saved.body)), content)
         return saved.body
 

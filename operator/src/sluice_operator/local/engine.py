@@ -113,7 +113,8 @@ class LocalEngine:
         waiting = {r: state.pending_reason for r, state in states.items() if state.pending_reason}
         starting = frozenset(r for r, s in states.items() if not (s.was_ready or s.failed))
         try:
-            routes: Routes | None = self._envoy.admin.routes().get(name, Routes())
+            active = self._envoy.read_routes(is_healthy=self._envoy_supervisor.state.is_healthy)
+            routes: Routes | None = active.get(name, Routes())
         except ServingEngineError as cause:
             said = (str(cause), self._envoy_supervisor.state.last_end, self._error)
             error = "; ".join(part for part in said if part)

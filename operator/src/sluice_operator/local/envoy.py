@@ -2,6 +2,7 @@
 
 import ssl
 import threading
+import time
 import uuid
 from collections.abc import Mapping
 from contextlib import suppress
@@ -23,6 +24,8 @@ from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.supervisor import Health, Supervisor
 from sluice_operator.local.watched_file import write_watched_json
 
+QUIET_SECONDS = 8.0
+
 
 class Envoy:
     """The Envoy `Program`. Its files persist, so it restarts with the same routes."""
@@ -37,6 +40,8 @@ class Envoy:
         self._ports: dict[str, int] = {}
         self._jwks_clusters: list[Json] = []
         self._filters: dict[str, Json] = {}
+        self._seen: tuple[object, float, dict[str, Routes]] | None = None
+        """The launch and file for which routes were last read, the time, and the routes."""
         self._lock = threading.Lock()
 
     def supervisor(self) -> Supervisor:
@@ -80,6 +85,25 @@ class Envoy:
         has_labels = self._layout.label_port is not None
         table = envoy_config.build_routes(deployments, settings, has_labels=has_labels)
         write_watched_json(self._layout.routes, table)
+
+    def read_routes(self, *, is_healthy: bool) -> dict[str, Routes]:
+        """Return the active routes. While nothing changes, deployments share one costly dump.
+
+        Raises:
+            ServingEngineError: Envoy does not respond.
+        """
+        try:
+            changed_at = self._layout.routes.stat().st_ctime
+        except OSError:
+            return self.admin.routes()
+        key, now = (self._launch, changed_at), time.monotonic()
+        if is_healthy and (seen := self._seen) and seen[0] == key and now - seen[1] < QUIET_SECONDS:
+            return seen[2]
+        self._seen, is_quiet = None, time.time() - changed_at > QUIET_SECONDS
+        routes = self.admin.routes()
+        if is_quiet:  # Envoy applies a file a moment after it is written
+            self._seen = key, now, routes
+        return routes
 
     def launch(self) -> Process:
         """See `Program.launch`."""

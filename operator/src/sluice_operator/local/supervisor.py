@@ -140,6 +140,11 @@ class ProgramState:
         )
 
     @property
+    def is_healthy(self) -> bool:
+        """Whether the process is running and passed its last health check."""
+        return self.ready and not (self.misses or self.starved)
+
+    @property
     def is_hung(self) -> bool:
         """Whether the running process was ready and has stopped responding."""
         return self.answered and (self.idle >= MISSES_HUNG or self.misses >= MISSES_LOST)
@@ -147,7 +152,7 @@ class ProgramState:
     @property
     def pause_seconds(self) -> float:
         """The delay before the next health check."""
-        if self.ready and not (self.misses or self.starved):
+        if self.is_healthy:
             return CHECK_HEALTHY_SECONDS
         waiting = not self.ready and not self.failed
         return CHECK_STARTING_SECONDS if waiting else CHECK_READY_SECONDS

@@ -69,8 +69,18 @@ def load_authorities(environment: Mapping[str, str]) -> ssl.SSLContext | bool:
     """
     if file := environment.get(CA_FILE):
         with suppress(OSError, ssl.SSLError):
-            return ssl.create_default_context(cafile=file)
+            return accept_legacy_certificates(ssl.create_default_context(cafile=file))
     return True
+
+
+def accept_legacy_certificates(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Verify certificates as curl, kubectl and Python 3.12 do, and return the context.
+
+    Python 3.13 also requires extensions, such as key identifiers, that the CAs of many clusters and
+    companies lack. The chain, the dates and the host name are verified either way.
+    """
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def _is_http(proxy: str) -> bool:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import httpx
 import jwt
+from sluice_base.network import accept_legacy_certificates
 
 from sluice_console.problems import RefusalError
 from sluice_console.settings import ANY_USER, Impersonation
@@ -31,7 +32,9 @@ class TokenVerifier:
         self, issuer: str, settings: Impersonation, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._issuer, self._settings, self._clock = issuer, settings, clock
-        trust = ssl.create_default_context(cadata=settings.ca_bundle or None)
+        trust = accept_legacy_certificates(
+            ssl.create_default_context(cadata=settings.ca_bundle or None)
+        )
         self._client = httpx.Client(verify=trust, timeout=5, trust_env=False)
         self._keys: list[jwt.PyJWK] = []
         self._fetched_at, self._failure = -inf, ""

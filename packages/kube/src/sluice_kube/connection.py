@@ -11,7 +11,9 @@ from typing import Any, Self
 from urllib.parse import unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
+from sluice_base.network import accept_legacy_certificates
 from urllib3 import BaseHTTPResponse, HTTPHeaderDict
+from urllib3.util import create_urllib3_context
 from websocket import WebSocket, WebSocketBadStatusException, create_connection
 
 from sluice_kube.errors import LoginError
@@ -153,4 +155,8 @@ def _build_proxy_options(configuration: Configuration) -> dict[str, Any]:
 def _connect(configuration: Configuration) -> ApiClient:
     configuration.connection_pool_maxsize = CONNECTIONS
     configuration.retries = False
-    return ApiClient(configuration)
+    client = ApiClient(configuration)
+    if configuration.verify_ssl:  # urllib3 adds the CA and the client certificate to this context
+        context = accept_legacy_certificates(create_urllib3_context())
+        client.rest_client.pool_manager.connection_pool_kw["ssl_context"] = context
+    return client

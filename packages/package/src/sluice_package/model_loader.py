@@ -10,6 +10,7 @@ from typing import Any
 
 import yaml
 
+from sluice_package.bytecode import BYTECODE_HINT, find_foreign_bytecode
 from sluice_package.errors import PackageError
 from sluice_package.layout import MODEL
 from sluice_package.package import ModelPackage
@@ -33,6 +34,12 @@ def load_model(package: ModelPackage) -> Any:
             fails here.
         DifferentContentError: A file changed since the package was opened.
     """
+    environment = package.lineage.get("environment")
+    python = environment.get("python") if isinstance(environment, dict) else None
+    if problem := find_foreign_bytecode(package.folder, python):
+        raise UnusableModelError(
+            f"{package.folder}: {problem}", hint=BYTECODE_HINT, code="PythonMismatch"
+        )
     has_turn = _LOADING.acquire(timeout=_WAIT_SECONDS)
     try:
         return _load_imported(package) if package.is_imported else _unpickle(package)

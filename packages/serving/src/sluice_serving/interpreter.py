@@ -22,3 +22,10 @@ def tune_interpreter() -> None:
             set_option(option, value)
     gc.set_threshold(YOUNG_OBJECTS)
     gc.freeze()  # exclude imported objects from garbage collection
+
+
+def release_memory() -> None:
+    """Return free memory to the system. The traceback of an error can keep a request in a cycle."""
+    gc.collect()
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+        trim(0)

@@ -1,9 +1,11 @@
 """Limits on the size of a request, which apply before its values are built in memory."""
 
 import os
+from collections.abc import Iterator
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem
 
@@ -12,11 +14,14 @@ BODY_BYTES: Final = "SLUICE_BODY_BYTES"
 MAX_BODY_BYTES: Final = 64 << 20
 MAX_ROWS: Final = 1_000_000
 MAX_VALUES: Final = 8_000_000
-"""Field names count too, because each can take as much memory as a value."""
+"""In JSON, each string and field name adds one, because it takes about that much more memory."""
 VALUES_PER_CONTAINER: Final = 3
 """A parsed list or object takes about as much memory as this many values."""
+MAX_DEPTH: Final = 300
+"""More than a stream record can have, and far below Python's recursion limit."""
+_SHORT_BYTES: Final = 64 << 10
 _PART_BYTES: Final = 1 << 20
-_NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",:[{'))
+_NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",[]{}'))
 
 
 def read_body_limit() -> int:
@@ -42,32 +47,65 @@ def check_values(values: int) -> None:
         RejectedRequestError: There are too many.
     """
     if values > MAX_VALUES and values > (most := _scale(MAX_VALUES)):
-        raise _reject(f"exceeds the limit of {most:,} values", code="TooManyValues")
+        raise _reject(f"exceeds the limit of {most:,} values", code="TooManyInputValues")
 
 
 def check_json_size(text: bytes) -> int:
     """Return an upper bound on the number of values in JSON, without parsing it.
 
     Raises:
-        RejectedRequestError: There are too many.
+        RejectedRequestError: There are too many, or they are nested too deeply.
     """
-    if len(text) <= MAX_VALUES // 2:  # the densest JSON is `[[[…]]]`
-        return 2 * len(text)
-    values, is_in_string, backslash = 0, False, b""
+    if 2 * len(text) <= MAX_VALUES and _estimate_depth(text) <= MAX_DEPTH:
+        return 2 * len(text)  # the densest JSON is `[[[…]]]`
+    values = depth = 0
+    for marks in _iter_punctuation(text):
+        opens, closes = _is_bracket(marks, "{"), _is_bracket(marks, "}")
+        containers = int(np.count_nonzero(opens))
+        values += (
+            marks.size - int(np.count_nonzero(closes)) + (VALUES_PER_CONTAINER - 1) * containers
+        )
+        check_values(values)
+        depths = depth + np.cumsum(opens.view(np.int8) - closes.view(np.int8))
+        if depths.max() > MAX_DEPTH:
+            problem = f"is nested more than {MAX_DEPTH} levels deep; send flat records"
+            raise RejectedRequestError(
+                [RequestProblem(field="body", text=problem, code="NestedTooDeeply")]
+            )
+        depth = int(depths[-1])
+    return values
+
+
+def _estimate_depth(text: bytes) -> int:
+    """Return a cheap upper bound: the opening brackets, except those after `},` or `}, `."""
+    if len(text) <= _SHORT_BYTES and (count := text.count(b"[") + text.count(b"{")) <= MAX_DEPTH:
+        return count
+    codes = np.frombuffer(text, np.uint8)
+    before = np.flatnonzero(_is_bracket(codes, "{")) - 1
+    before -= codes[before] == ord(" ")
+    is_sibling = (codes[before] == ord(",")) & _is_bracket(codes[before - 1], "}")
+    return int(np.count_nonzero(~is_sibling))
+
+
+def _iter_punctuation(text: bytes) -> Iterator[NDArray[np.uint8]]:
+    """Yield the brackets and commas outside of strings, and closing quotes, in non-empty parts."""
+    is_in_string, backslash = False, b""
     for start in range(0, len(text), _PART_BYTES):
         part = backslash + text[start : start + _PART_BYTES]
         if b"\\" in part:
             part = part.replace(b"\\\\", b"__").replace(b'\\"', b"__")
             backslash = b"\\" * part.endswith(b"\\")
         marks = np.frombuffer(part.translate(None, _NOT_STRUCTURE), np.uint8)
-        if marks.size:
-            is_quote = marks == ord('"')
-            is_text = np.logical_xor.accumulate(is_quote) ^ is_in_string
-            is_in_string, counts = bool(is_text[-1]), ~(is_text | is_quote)
-            containers = np.count_nonzero(counts & (marks >= ord("[")))
-            values += int(np.count_nonzero(counts) + (VALUES_PER_CONTAINER - 1) * containers)
-            check_values(values)
-    return values
+        is_text = np.logical_xor.accumulate(marks == ord('"')) ^ is_in_string
+        is_in_string = bool(is_text[-1]) if marks.size else is_in_string
+        if (outside := marks[~is_text]).size:
+            yield outside
+
+
+def _is_bracket(codes: NDArray[np.uint8], curly: str) -> NDArray[np.bool_]:
+    """Match a curly bracket and the square one, whose code differs in one bit."""
+    found: NDArray[np.bool_] = codes | 0x20 == ord(curly)
+    return found
 
 
 def _scale(limit: int) -> int:

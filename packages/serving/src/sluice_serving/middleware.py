@@ -37,6 +37,7 @@ from sluice_serving.http_response import (
     Send,
     rewrite_headers,
 )
+from sluice_serving.interpreter import release_memory
 from sluice_serving.limits import check_json_size, read_body_limit
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.record_batch import RecordBatch
@@ -51,6 +52,8 @@ ARRIVED_AT = ContextVar[float]("arrived_at")
 MAX_TINY_BYTES = 4 << 10
 """Even a full queue of such requests needs little memory."""
 SMALL_BYTES_PER_MODEL = 2 << 20
+MAX_SHARED_BYTES = 4 << 20
+"""Only one larger body at a time is parsed."""
 HEADERS = "sluice.headers"
 """The ASGI scope key of the decoded headers of an inference request."""
 BODY = "sluice.body"
@@ -67,7 +70,7 @@ FindModel: TypeAlias = Callable[[str, str | None], Awaitable[Any]]
 """Returns the `ServedModel` with a name and version, or None."""
 # Another model's requests can use up these budgets, so their status does not count as a failure.
 _RECEIVED = MemoryBudget(64 << 20, HTTPStatus.TOO_MANY_REQUESTS)
-_PARSED = MemoryBudget(4 << 20, HTTPStatus.TOO_MANY_REQUESTS)
+_PARSED = MemoryBudget(MAX_SHARED_BYTES, HTTPStatus.TOO_MANY_REQUESTS)
 """In bytes of JSON, which takes 6 to 25 times as much memory when it is parsed."""
 _queues = WeakValueDictionary[tuple[str, bool], MemoryBudget]()
 _read_limit = cache(read_body_limit)
@@ -168,9 +171,13 @@ async def _handle_in_turn(
         await turn.take(size)
         if is_large:
             await parsed.take(size)
-        await handle(
-            await asyncio.to_thread(decompress, body, encoding, most) if encoding else body
-        )
+        if encoding:
+            body = await asyncio.to_thread(decompress, body, encoding, most)
+        try:
+            await handle(body)
+        finally:
+            if len(body) > MAX_SHARED_BYTES:  # runs before the next request takes its turn
+                asyncio.get_running_loop().call_soon(release_memory)
 
 
 async def _handle_body(

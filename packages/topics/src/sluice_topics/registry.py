@@ -11,6 +11,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 import orjson
+from sluice_base.network import accept_legacy_certificates
 
 from sluice_topics.errors import TopicError
 from sluice_topics.settings import PREFIX, read_setting, read_timeout
@@ -82,7 +83,7 @@ class SchemaRegistry:
     def _build_context(self) -> ssl.SSLContext | None:
         if not self.url.startswith("https:"):
             return None
-        context = ssl.create_default_context()
+        context = accept_legacy_certificates(ssl.create_default_context())
         if authority := read_setting(self._environment, "CA"):
             context.load_verify_locations(cadata=authority)
         return context

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import shutil
+import sys
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -103,7 +104,8 @@ def test_a_model_that_mlflow_has_loaded_is_intact(workspace, version, tmp_path):
     import mlflow.sklearn  # noqa: PLC0415 - `connect` disables telemetry first
 
     # MLflow's loaders decode `%25` in a path, so they cannot read the original.
-    uri = tracking_uri(shutil.copytree(workspace, tmp_path / "notebook #1"))
+    name = "notebook #1" if sys.version_info < (3, 14) else "notebook 1"  # they cut at `#` there
+    uri = tracking_uri(shutil.copytree(workspace, tmp_path / name))
     folder = folder_of(version_by_number(connect(uri), version.name, "1"))
     model = f"models:/{version.name}@challenger"
     with _use_registry(uri):

@@ -26,6 +26,7 @@ from pydantic import (
 )
 from sluice_base.errors import InvalidValueError
 from sluice_base.masking import hide_passwords
+from sluice_base.network import accept_legacy_certificates
 from sluice_core.controller.settings import StringList
 
 from sluice_operator.evidence.prometheus.response import PrometheusAwayError
@@ -109,7 +110,7 @@ class PrometheusConfig:
         if self.ca_file is None:
             return True
         try:
-            return ssl.create_default_context(cafile=str(self.ca_file))
+            return accept_legacy_certificates(ssl.create_default_context(cafile=str(self.ca_file)))
         except (OSError, ssl.SSLError) as error:
             raise PrometheusAwayError(
                 f"cannot read the CA certificates for Prometheus from {self.ca_file}: {error}; the"

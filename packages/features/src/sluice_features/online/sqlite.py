@@ -184,7 +184,7 @@ class SqliteBackend:
             self._path.touch(0o600)
         self._inode = self._path.stat().st_ino
         self._connection = sqlite3.connect(
-            self._path, self._timeout, isolation_level=None, check_same_thread=False
+            self._path, timeout=self._timeout, isolation_level=None, check_same_thread=False
         )
         if not self._prepare(self._connection, create):
             self._disconnect()

@@ -12,6 +12,8 @@ from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
+from sluice_base.network import accept_legacy_certificates
+
 from sluice_ledger.audit import AuditLog
 from sluice_ledger.audit.checkpoint import CONFIG_MAP_KEY, Checkpoint, parse_checkpoints
 from sluice_ledger.audit.log_file import export_pages
@@ -68,7 +70,9 @@ class ConfigMapCopy:
             token, namespace = (
                 (self._account / name).read_text().strip() for name in ("token", "namespace")
             )
-            context = ssl.create_default_context(cafile=self._account / "ca.crt")
+            context = accept_legacy_certificates(
+                ssl.create_default_context(cafile=self._account / "ca.crt")
+            )
             headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
             with closing(
                 HTTPSConnection(

@@ -30,7 +30,7 @@ from sluice_ledger.server.request_body import (
 
 Authorize: TypeAlias = Callable[[Message], None]
 """Receives the headers of a request, and raises `HttpError` to reject it."""
-STOP_POLL_SECONDS = 0.2
+STOP_POLL_SECONDS = 0.5
 _RECORD_TYPES = {one.path: one for one in RECORD_TYPES if one.path in {LABELS, EVENTS}}
 logger = logging.getLogger(__name__)
 

@@ -1,6 +1,6 @@
 """Input validation errors, formatted as one line of bounded length."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -57,11 +57,27 @@ def format_row_error(bad: list[int], values: list[Any], what: str) -> str:
 
 
 def format_value(value: Any) -> str:
-    """Return a truncated `repr` of a value. Long values are sliced first to bound the cost."""
-    if isinstance(value, str | bytes | list):
-        value = value[: MAX_VALUE_LENGTH + 1]
-    text = repr(value)
-    return text if len(text) <= MAX_VALUE_LENGTH else text[: MAX_VALUE_LENGTH - 1] + "…"
+    """Return a truncated `repr` of a value. The cost does not depend on its size or depth."""
+    text = ""
+    for piece in _iter_repr(value):
+        if len(text := text + piece) > MAX_VALUE_LENGTH:
+            return text[: MAX_VALUE_LENGTH - 1] + "…"
+    return text
+
+
+def _iter_repr(value: Any) -> Iterator[str]:
+    if type(value) not in {list, dict}:
+        yield repr(value[: MAX_VALUE_LENGTH + 1] if isinstance(value, str | bytes) else value)
+        return
+    is_list = type(value) is list
+    yield "[" if is_list else "{"
+    for place, item in enumerate(value):
+        yield ", " if place else ""
+        yield from _iter_repr(item)
+        if not is_list:
+            yield ": "
+            yield from _iter_repr(value[item])
+    yield "]" if is_list else "}"
 
 
 def format_name(name: str) -> str:

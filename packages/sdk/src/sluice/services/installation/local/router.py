@@ -27,7 +27,7 @@ def find_router(folder: Path) -> str:
     """
     home = Home(root=folder)
     endpoint = home.read_endpoint()
-    if "pid" not in endpoint or lock_owner_pid(home) is None:
+    if "port" not in endpoint or lock_owner_pid(home) is None:
         raise ExternalError(
             f"{folder}: Sluice is not running",
             hint=Text("{}", _START),

@@ -1,0 +1,1 @@
+"""Fuzzing of the parsers for requests, labels and stream records."""

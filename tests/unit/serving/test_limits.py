@@ -1,0 +1,88 @@
+"""Limits apply before a body is parsed, and requests wait for memory."""
+
+import asyncio
+import json
+from http import HTTPStatus
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from sluice_serving import http_body, limits, memory_budget
+from sluice_serving.errors import HttpError, RejectedRequestError
+from sluice_serving.memory_budget import MemoryBudget, Share
+
+TEXTS = st.text('"\\,:[]{} a', max_size=6)
+DOCUMENTS = st.recursive(
+    TEXTS | st.integers(),
+    lambda inner: st.lists(inner, min_size=1) | st.dictionaries(TEXTS, inner, min_size=1),
+    max_leaves=15,
+)
+
+
+def measure(document):
+    """The number of values as the limit counts them, and the depth."""
+    if not isinstance(document, list | dict):
+        return int(isinstance(document, str)), 0
+    items = [*document, *document.values()] if isinstance(document, dict) else document
+    values, depths = zip(*map(measure, items), strict=True)
+    return sum(values) + len(document) - 1 + limits.VALUES_PER_CONTAINER, max(depths) + 1
+
+
+@given(st.lists(DOCUMENTS, min_size=1, max_size=3), st.integers(1, 9), st.sampled_from([None, 1]))
+def test_the_limits_on_values_and_depth_are_exact_whatever_strings_contain(document, part, indent):
+    text, (values, depth) = json.dumps(document, indent=indent).encode(), measure(document)
+    for name, exact in {"MAX_VALUES": values, "MAX_DEPTH": depth}.items():
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(limits, "_PART_BYTES", part)
+            patch.setattr(limits, "_SHORT_BYTES", 8)
+            patch.setattr(limits, name, exact)
+            limits.check_json_size(text)
+            patch.setattr(limits, name, exact - 1)
+            with pytest.raises(RejectedRequestError):
+                limits.check_json_size(text)
+
+
+def test_the_row_limit_falls_with_many_classes_and_rises_with_the_body_limit(monkeypatch):
+    limits.check_rows(1_000_000, classes=2)
+    with pytest.raises(RejectedRequestError, match="160,000"):
+        limits.check_rows(200_000, classes=100)
+    monkeypatch.setenv(limits.BODY_BYTES, str(2 * limits.MAX_BODY_BYTES))
+    limits.check_rows(200_000, classes=100)
+
+
+def test_requests_together_exceed_a_budget_by_at_most_one_and_all_finish():
+    budget, held, totals = MemoryBudget(25, HTTPStatus.TOO_MANY_REQUESTS), {}, []
+
+    async def upload(name):
+        with Share(budget) as share:
+            for size in range(1, 11):
+                await share.take(1)
+                held[name] = size
+                totals.append(sum(held.values()))
+                await asyncio.sleep(0)
+            del held[name]
+
+    async def upload_all():
+        await asyncio.gather(*map(upload, range(20)))
+
+    asyncio.run(upload_all())
+    assert 25 < max(totals) <= 35
+    assert (budget.free, budget.overdraft.locked()) == (25, False)
+
+
+def test_a_request_that_waits_too_long_gets_the_status_of_the_budget(monkeypatch):
+    monkeypatch.setattr(memory_budget, "WAIT_SECONDS", 0.01)
+    budget = MemoryBudget(0, HTTPStatus.TOO_MANY_REQUESTS)
+    asyncio.run(Share(budget).take(1))
+    with pytest.raises(HttpError) as raised, Share(budget) as second:
+        asyncio.run(second.take(1))
+    assert (raised.value.status, budget.overdraft.locked()) == (429, True)
+
+
+def test_a_stalled_upload_gives_its_memory_back(monkeypatch):
+    monkeypatch.setattr(http_body, "STALL_SECONDS", 0.01)
+    budget, messages = MemoryBudget(0, HTTPStatus.TOO_MANY_REQUESTS), asyncio.Queue()
+    messages.put_nowait({"type": "http.request", "body": bytes(1 << 20), "more_body": True})
+    with pytest.raises(HttpError) as raised, Share(budget) as share:
+        asyncio.run(http_body.read_body(messages.get, {}, 1 << 30, share))
+    assert (raised.value.status, budget.overdraft.locked()) == (408, False)

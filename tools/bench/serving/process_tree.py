@@ -1,0 +1,80 @@
+"""A server with all of its processes, whose CPU time and memory can be measured on Linux."""
+
+import json
+import socket
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any, Self
+
+import psutil
+from sluice_operator.local.free_ports import LOOPBACK, PortPool
+
+START_SECONDS = 300
+
+
+class ProcessTree:
+    """Runs a command that takes `--port`, for the duration of a `with` block."""
+
+    def __init__(self, *command: object, path: str = "/{}") -> None:
+        """`path` is the prediction endpoint, with a placeholder for the model."""
+        self.port, self._path = PortPool().acquire(), path
+        self.idle = 0.0
+        """The share of a core that it uses without requests, which `send` subtracts."""
+        self._log = Path(f"{self.port}.log")
+        with self._log.open("w") as log:
+            self._process = psutil.Popen(
+                [*map(str, command), "--port", str(self.port)], stdout=log, stderr=log
+            )
+
+    def __enter__(self) -> Self:
+        deadline = time.monotonic() + START_SECONDS
+        while self._process.poll() is None and time.monotonic() < deadline:
+            with suppress(OSError), socket.create_connection((LOOPBACK, self.port)):
+                return self
+            time.sleep(0.1)
+        self.__exit__()
+        raise SystemExit(f"a server did not start:\n{self._log.read_text()[-2000:]}")
+
+    def __exit__(self, *_: object) -> None:
+        with suppress(psutil.Error):
+            processes = self._list_processes()
+            self._process.terminate()
+            for left in psutil.wait_procs(processes, timeout=20)[1]:
+                left.kill()
+
+    def read_mebibytes(self) -> float:
+        """Return the proportional set size, in which shared pages count once."""
+        return sum(one.memory_full_info().pss for one in self._list_processes()) / 2**20
+
+    def measure_rate(self, seconds: float) -> float:
+        """Return the share of a core that it uses during the next seconds."""
+        before, began = self._read_cpu_seconds(), time.monotonic()
+        time.sleep(seconds)
+        return (self._read_cpu_seconds() - before) / (time.monotonic() - began)
+
+    def send(self, model: str, bodies: list[bytes]) -> tuple[float, Any]:
+        """Return the CPU seconds per request until the server is quiet, and the last response."""
+        before, began = self._read_cpu_seconds(), time.monotonic()
+        with closing(HTTPConnection(LOOPBACK, self.port, 60)) as connection:
+            for body in bodies:
+                connection.request(
+                    "POST", self._path.format(model), body, {"content-type": "application/json"}
+                )
+                response = connection.getresponse()
+                text = response.read()
+                if response.status != 200:
+                    raise SystemExit(f"HTTP {response.status}: {text[:300]!r}")
+        for _ in range(8):  # Sluice records and summarizes up to a second later
+            if self.measure_rate(1.1 if self._path.startswith("/v2") else 0.05) < self.idle + 0.05:
+                break
+        used = self._read_cpu_seconds() - before - self.idle * (time.monotonic() - began)
+        return used / len(bodies), json.loads(text)
+
+    def _list_processes(self) -> list[psutil.Process]:
+        return [self._process, *self._process.children(recursive=True)]
+
+    def _read_cpu_seconds(self) -> float:
+        """Read each process's CPU clock, whose ID is what `clock_getcpuclockid` returns."""
+        return sum(time.clock_gettime((~one.pid << 3) | 2) for one in self._list_processes())
