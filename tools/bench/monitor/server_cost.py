@@ -93,7 +93,7 @@ def _measure(package: Path, asked: pd.DataFrame, rate: int, seconds: int) -> dic
     service = serving.ModelService.from_package(package, settings)
     recorder = serving.TrafficRecorder(_add_ledger(settings, package), ModelPackage.open(package))
     recorder.shipper.ship(0)
-    body = _build_body(asked)
+    body = _build_body(asked).encode()
     columns, answer = (
         service.parser.parse_columns(parse_body(body, {}).tensors),
         service.predictor.predict(asked),
