@@ -36,6 +36,9 @@ def test_up_prints_its_address_and_down_leaves_no_process(nothing_up):
     url = f"http://127.0.0.1:{laptop.port}/v2/models/NAME/infer"
     assert_line(said, url, controller, mask=[rf"\b{controller}\b"])
     assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
+    with socket.create_connection(("127.0.0.1", laptop.port)) as old_client:
+        old_client.sendall(b"GET /v2/models/nobody HTTP/1.0\r\n\r\n")
+        assert b" 404 " in old_client.recv(100)
     scraped = httpx.get(f"http://127.0.0.1:{metrics}/metrics", trust_env=False)
     assert "sluice_monitor" in scraped.text
     pids = [controller, *children_of(controller)]

@@ -2,10 +2,8 @@
 
 from sluice_serving.asgi.app import ModelApp
 
-INFER = "/v2/models/loans/infer"
 
-
-async def post(app: ModelApp, body: bytes, headers=()) -> tuple[int, bytes]:
+async def post(app: ModelApp, body: bytes, headers=(), model="loans") -> tuple[int, bytes]:
     """Return the status and the body of the response."""
     sent = []
 
@@ -15,6 +13,11 @@ async def post(app: ModelApp, body: bytes, headers=()) -> tuple[int, bytes]:
     async def send(message):
         sent.append(message)
 
-    scope = {"type": "http", "method": "POST", "path": INFER, "headers": list(headers)}
+    scope = {
+        "type": "http",
+        "method": "POST",
+        "path": f"/v2/models/{model}/infer",
+        "headers": list(headers),
+    }
     await app(scope, receive, send)
     return sent[0]["status"], sent[1]["body"]

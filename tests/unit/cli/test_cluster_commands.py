@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
@@ -17,6 +18,7 @@ import pytest
 import yaml
 from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.audit_trail.trail import AuditSource, open_trail
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.objects import LAST_APPLIED
 from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.component import PORTS, Component
@@ -44,6 +46,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.batch import digest_user
 from sluice_ledger.erasure_files import read_folder
+from sluice_ledger.records import Label
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_pipelines.verification import Verification
 from support.cli.forwarded_installation import (
@@ -55,7 +58,7 @@ from support.cli.forwarded_installation import (
 from support.cli.printed import assert_code, assert_error, assert_line, find_line, find_numbers
 from support.data.people import ERASED, KEPT, build_index
 from support.features.projects import write_package, write_project
-from support.kube.forwarding_api import EXPIRED, build_pod, forwarding_api
+from support.kube.forwarding_api import ADMIN, EXPIRED, build_pod, forwarding_api
 from support.kubeflow.double import kubeflow_double
 from support.ledger.audit import build_event
 from support.ledger.review_rows import enqueue, review_row
@@ -752,3 +755,41 @@ def test_a_separate_registry_is_opened_with_its_tracking_server(cluster):
     with connect(Target(kubeconfig=cluster.api.write_kubeconfig(), namespace=NAMESPACE)) as opened:
         assert find_addresses(opened.open_registry()) == Addresses(tracking=runs, registry=models)
     assert dict(os.environ) == before
+
+
+@pytest.fixture(params=["local", "cluster"])
+def installation(request, trained, tmp_path):
+    """For the part of the contract in `apiserver/test_installation.py` that needs services."""
+    if request.param == "local":
+        return choose_installation(Target(home=tmp_path / ".sluice", is_home_given=True))
+    return choose_installation(
+        Target(kubeconfig=trained.api.write_kubeconfig(ADMIN), namespace="shop")
+    )
+
+
+@pytest.mark.integration
+@pytest.mark.usefixtures("ledger")
+def test_either_installation_keeps_labels_in_its_ledger(installation):
+    installation.create()
+    label, added = Label(request_id="either", row=0, label="1", at=time.time()), []
+    for _ in range(2):
+        with installation.open_ledger("label", may_create=True) as opened:
+            added.append(opened.append_labels([label]))
+    assert (added, installation.has_ledger()) == ([1, 0], True)
+
+
+@pytest.mark.integration
+def test_either_installation_serves_the_package_that_was_registered_in_it(installation, tmp_path):
+    digest, workspace = trip_package(tmp_path), tmp_path / "workspace"
+    artifacts = installation.prepare_registry(workspace)
+    with installation.open_registry(workspace, None, store=True) as opened:
+        place = RegistryLocation(
+            tracking_uri=opened.uri, name="either", alias="challenger", artifacts=artifacts
+        )
+        register(tmp_path / "package", place)
+    assert installation.has_registry(workspace)
+    with (
+        installation.open_served_registry(workspace) as opened,
+        opened.open_package("models:/either/1") as package,
+    ):
+        assert package.digest == digest

@@ -1,15 +1,19 @@
 """Limits apply before a body is parsed, and requests wait for memory."""
 
 import asyncio
+import gzip
 import json
+from functools import partial
 from http import HTTPStatus
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_serving import http_body, limits, memory_budget
+from sluice_serving import http_body, limits, memory_budget, middleware
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.memory_budget import MemoryBudget, Share
+from sluice_serving.served_model import ServedModel
+from support.serving.in_process import post
 
 TEXTS = st.text('"\\,:[]{} a', max_size=6)
 DOCUMENTS = st.recursive(
@@ -86,3 +90,42 @@ def test_a_stalled_upload_gives_its_memory_back(monkeypatch):
     with pytest.raises(HttpError) as raised, Share(budget) as share:
         asyncio.run(http_body.read_body(messages.get, {}, 1 << 30, share))
     assert (raised.value.status, budget.overdraft.locked()) == (408, False)
+
+
+@pytest.mark.parametrize(("size", "is_blocked"), [(300 << 10, False), (9 << 20, True)])
+def test_a_slow_model_delays_only_the_largest_requests_of_another(monkeypatch, size, is_blocked):
+    monkeypatch.setattr(memory_budget, "WAIT_SECONDS", 0.01)
+    monkeypatch.setattr(middleware, "_PARSED", MemoryBudget(middleware.MAX_SHARED_BYTES, 429))
+    body, is_running = gzip.compress(b"{}" + b" " * size), asyncio.Event()
+
+    async def predict(scope, _, send):
+        if "slow" in scope["path"]:
+            is_running.set()
+            await asyncio.Future()
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        await send({"type": "http.response.body", "body": b""})
+
+    async def ask_both():
+        app = partial(middleware.handle_request, predict, find_model=None)
+        ask = partial(post, app, body, [(b"content-encoding", b"gzip")])
+        slow = asyncio.create_task(ask("slow"))
+        await is_running.wait()
+        status, _ = await ask("fast")
+        slow.cancel()
+        return status
+
+    assert asyncio.run(ask_both()) == (429 if is_blocked else 200)
+
+
+def test_a_client_that_left_is_noticed_without_waiting_for_one_that_stayed():
+    messages = asyncio.Queue()
+    asyncio.run(http_body.require_client(messages.get))
+    messages.put_nowait({"type": "http.disconnect"})
+    with pytest.raises(http_body.DisconnectedError):
+        asyncio.run(http_body.require_client(messages.get))
+
+
+def test_an_invalid_body_limit_stops_the_model_from_loading(monkeypatch, tmp_path):
+    monkeypatch.setenv(limits.BODY_BYTES, "128MB")
+    with pytest.raises(HttpError, match="SLUICE_BODY_BYTES is '128MB'"):
+        asyncio.run(ServedModel("loans", {}).load(tmp_path))

@@ -54,7 +54,6 @@ MIN_NEW_SHARE: Final = 0.5
 _DAMAGE_CODES: Final = frozenset(
     {"ContentMismatch", "DamagedManifest", "DigestMismatch", "NotAPackage"}
 )
-_WORSE_REMEDY: Final = "; improve the model, or increase `champion.margin`"
 _FITTED_AGAIN: Final = "refitted on the same training rows, because it may have seen the hold-out"
 
 NOT_ASKED = Comparison(
@@ -330,10 +329,9 @@ def compare_import(
     loaded = _load(champion)
     challenger = replace(challenger, rule=OutputRule(positive=objective.positive))
     pair = _predict_both(challenger, loaded)
-    found = _compare(rule, loaded, pair, seed=0)
-    reason = found.reason.removesuffix(_WORSE_REMEDY)  # an import has no `champion.margin`
+    found = _compare(rule, loaded, pair, seed=0, advises=False)  # an import has no such setting
     losses = _list_losses(champion, challenger, pair)
-    return found.model_copy(update={"reason": reason, "losses": losses})
+    return found.model_copy(update={"losses": losses})
 
 
 def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
@@ -401,7 +399,12 @@ def _predict_both(
 
 
 def _compare(
-    rule: Champion, champion: ChampionModel, pair: tuple[AnyPredictions, AnyPredictions], seed: int
+    rule: Champion,
+    champion: ChampionModel,
+    pair: tuple[AnyPredictions, AnyPredictions],
+    seed: int,
+    *,
+    advises: bool = True,
 ) -> Comparison:
     value, champion_value = (measure(rule.metric, predictions) for predictions in pair)
     interval = paired_interval(rule.metric, pair, rule.confidence, seed)
@@ -410,9 +413,12 @@ def _compare(
     turn = -1 if rule.metric in LESS_IS_BETTER else 1
     margin = rule.margin * abs(champion_value) if rule.relative else rule.margin
     standing = _judge(rule, interval, margin)
+    reason = _format_interval(rule, interval, margin, standing)
+    if advises and standing is ChampionResult.WORSE:
+        reason += "; improve the model, or increase `champion.margin`"
     return Comparison(
         standing=standing,
-        reason=_format_interval(rule, interval, margin, standing),
+        reason=reason,
         champion=champion.digest,
         metric=rule.metric,
         value=value,
@@ -448,10 +454,7 @@ def _format_interval(
             f"{margin:g} ({interval})"
         )
     if standing is ChampionResult.WORSE:
-        return (
-            f"worse than the champion by more than the margin of {margin:g} ({interval})"
-            + _WORSE_REMEDY
-        )
+        return f"worse than the champion by more than the margin of {margin:g} ({interval})"
     return (
         f"may be worse than the champion by more than the margin of {margin:g} ({interval}); "
         "improve the model, hold out more rows, or increase `champion.margin`"

@@ -170,8 +170,10 @@ class LocalEngine:
         self._wake_up()
         if self._thread.ident is not None:
             self._thread.join()
-        self._envoy_supervisor.stop()
-        self._model_servers.close()
+        try:
+            self._model_servers.close()  # first, so that their last responses reach the clients
+        finally:
+            self._envoy_supervisor.stop()
         self._envoy_supervisor.join()
         self._envoy.admin.close()
 

@@ -349,6 +349,7 @@ def _http(layout: EnvoyLayout) -> Json:
     return {
         "@type": f"type.googleapis.com/{manager}",
         "stat_prefix": ROUTE_TABLE,
+        "http_protocol_options": {"accept_http_10": True, "default_host_for_http_10": ROUTE_TABLE},
         "preserve_external_request_id": True,
         "always_set_request_id_in_response": True,
         "request_id_extension": {"typed_config": ids},

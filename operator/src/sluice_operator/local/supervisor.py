@@ -135,6 +135,8 @@ class ProgramState:
         """Why the program is not ready yet. Empty if it is ready or has failed."""
         if self.ready or self.failed:
             return ""
+        if self.answered and self.pid is not None:
+            return "its server fails its health checks"
         return (
             f"{self.last_end}; its server is restarting" if self.ends else "its server is starting"
         )

@@ -5,6 +5,7 @@ Any part of a URL can be a secret, including the host, so errors are described o
 
 import asyncio
 import logging
+import os
 import socket
 import ssl
 import time
@@ -16,6 +17,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 import httpx
+from sluice_base.network import load_authorities
 from sluice_core.api.status import NotificationStatus
 from sluice_core.errors import SpecError
 
@@ -104,7 +106,7 @@ async def _post(
     _is_sending.set(True)
     try:
         async with (
-            httpx.AsyncClient(timeout=None) as client,  # noqa: S113 - limited on the next line
+            httpx.AsyncClient(timeout=None, verify=load_authorities(os.environ)) as client,  # noqa: S113 - limited on the next line
             asyncio.timeout(timeout_seconds),
             client.stream("POST", url, headers=headers, content=body) as response,
         ):

@@ -11,13 +11,12 @@ from typing import Any, Self
 from urllib.parse import unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
-from sluice_base.network import accept_legacy_certificates
 from urllib3 import BaseHTTPResponse, HTTPHeaderDict
-from urllib3.util import create_urllib3_context
 from websocket import WebSocket, WebSocketBadStatusException, create_connection
 
 from sluice_kube.errors import LoginError
 from sluice_kube.login import LOGIN_ERRORS, Login
+from sluice_kube.tls import HTTPSConnectionPool
 
 CONNECTIONS = 16
 """The number of connections to keep open."""
@@ -156,7 +155,10 @@ def _connect(configuration: Configuration) -> ApiClient:
     configuration.connection_pool_maxsize = CONNECTIONS
     configuration.retries = False
     client = ApiClient(configuration)
-    if configuration.verify_ssl:  # urllib3 adds the CA and the client certificate to this context
-        context = accept_legacy_certificates(create_urllib3_context())
-        client.rest_client.pool_manager.connection_pool_kw["ssl_context"] = context
+    if configuration.verify_ssl:
+        pools = client.rest_client.pool_manager
+        pools.pool_classes_by_scheme = {
+            **pools.pool_classes_by_scheme,
+            "https": HTTPSConnectionPool,
+        }
     return client

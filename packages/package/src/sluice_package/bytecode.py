@@ -51,7 +51,7 @@ def _read_mlflow_python(folder: Path) -> object:
 
 
 def _has_bytecode(path: Path) -> bool:
-    if re.search(r"\.pkl\.(gz|bz2|xz)$", path.name):  # MLflow compresses only cloudpickled code
+    if re.fullmatch(r"python_model\.pkl\.(gz|bz2|xz)", path.name):  # a class that MLflow compressed
         return True
     with path.open("rb") as file:
         if file.read(1) != _PICKLE_START:

@@ -5,9 +5,9 @@ suits a revision with views and a revision without them.
 """
 
 import os
-import re
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -33,8 +33,6 @@ from sluice_serving.metrics import FeatureMetrics
 from sluice_serving.request_parser import Inputs
 from sluice_serving.served_features import ServedFeatures, ServedView, format_time
 from sluice_serving.settings import RuntimeSettings, is_under_seldon_v1
-
-_ROW = re.compile(r"row \d+: ")
 
 
 class CompletedInputs(NamedTuple):
@@ -139,15 +137,12 @@ class FeatureLookup:
     def _hide_value(self, problem: RequestProblem) -> RequestProblem:
         """Describe an invalid feature without its value, which the client may not see."""
         view = next(view.name for view in self.views.views if problem.field in view.features)
-        row = found[0] if (found := _ROW.match(problem.text)) else ""
         text = (
             f"view {view} has no value for this key; to accept that, set `nullable: true`"
             if problem.code == "MissingValue"
             else f"the value in view {view} violates `schema` ({problem.code}); relax the rule"
         )
-        return RequestProblem(
-            field=problem.field, text=f"{row}{text} and train again", code=problem.code
-        )
+        return replace(problem, text=f"{text} and train again")
 
 
 def _require_store(settings: RuntimeSettings, title: str) -> None:

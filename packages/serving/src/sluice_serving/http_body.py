@@ -3,6 +3,7 @@
 import asyncio
 import zlib
 from collections.abc import Mapping
+from contextlib import suppress
 from http import HTTPStatus
 
 from sluice_serving.errors import HttpError
@@ -104,3 +105,11 @@ def decompress(body: bytes, encoding: str, most: int) -> bytes:
         HTTPStatus.BAD_REQUEST,
         f"body: the {form} data has more than {MAX_MEMBERS} members; compress it as one stream",
     )
+
+
+async def require_client(receive: Receive) -> None:
+    """Raise `DisconnectedError` if the client has left since it sent its body."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0):
+            if (await receive())["type"] == "http.disconnect":
+                raise DisconnectedError

@@ -89,7 +89,7 @@ class RecordRows:
         problems = table.find_name_problems([*filter(record.__contains__, names), *unknown])
         if len(self.records) == 1:
             return problems
-        return [replace(one, text=f"row {row}: {one.text}") for one in problems]
+        return [replace(one, row=row) for one in problems]
 
 
 @dataclass(slots=True)

@@ -2,12 +2,13 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.errors import RejectedRequestError, RequestProblem, SettingsError
 
 BODY_BYTES: Final = "SLUICE_BODY_BYTES"
 """Environment variable for the maximum request body size, compressed or not."""
@@ -25,8 +26,20 @@ _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",[]{}'))
 
 
 def read_body_limit() -> int:
-    """Return the body size limit from the environment, or the default."""
-    return int(os.environ.get(BODY_BYTES) or MAX_BODY_BYTES)
+    """Return the body size limit from the environment, or the default.
+
+    Raises:
+        SettingsError: The variable is not a positive number.
+    """
+    text = os.environ.get(BODY_BYTES) or str(MAX_BODY_BYTES)
+    with suppress(ValueError):
+        if int(text) > 0:
+            return int(text)
+    raise SettingsError(
+        f"{BODY_BYTES} is {text!r}",
+        hint=f"set it to a number of bytes, such as {2 * MAX_BODY_BYTES}",
+        code="InvalidSettings",
+    )
 
 
 def check_rows(rows: int, classes: int = 0) -> None:

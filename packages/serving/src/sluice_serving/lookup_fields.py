@@ -40,7 +40,7 @@ def read_times(column: Column | None, tensors: Inputs, sent: Columns) -> list[in
     try:
         return _to_microseconds(_parse_times(list(values)))
     except InvalidValueError as error:
-        raise _reject(column, str(error), error.code) from None
+        raise RejectedRequestError([error.to_problem(column.name)]) from None
 
 
 def _read_key(key: Column, tensors: Inputs, values: Array) -> list[Any]:

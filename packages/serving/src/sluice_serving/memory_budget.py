@@ -7,6 +7,8 @@ from typing import Self
 from sluice_serving.errors import HttpError
 
 WAIT_SECONDS = 120.0
+MAX_WAITING = 512
+"""A waiting request can hold 256 KiB that no budget counts."""
 
 
 class MemoryBudget:
@@ -17,10 +19,29 @@ class MemoryBudget:
     """
 
     def __init__(self, size: int, status: HTTPStatus) -> None:
-        """`status` ends a request that has waited too long."""
+        """`status` ends a request that cannot wait any longer."""
         self.free = size
-        self.status = status
+        self._status = status
         self.overdraft = asyncio.Lock()
+        self._waiting = 0
+
+    async def wait_for_overdraft(self) -> None:
+        """Acquire `overdraft`.
+
+        Raises:
+            HttpError: Too many requests are waiting, or they did not finish in time.
+        """
+        if self._waiting >= MAX_WAITING:
+            raise HttpError(self._status, f"{self._waiting} requests are waiting; try again later")
+        self._waiting += 1
+        try:
+            async with asyncio.timeout(WAIT_SECONDS):
+                await self.overdraft.acquire()
+        except TimeoutError:
+            line = f"the request waited {WAIT_SECONDS:g} s for earlier ones; try again later"
+            raise HttpError(self._status, line) from None
+        finally:
+            self._waiting -= 1
 
 
 class Share:
@@ -49,12 +70,7 @@ class Share:
         if self._has_overdraft:
             return
         if size > budget.free:
-            try:
-                async with asyncio.timeout(WAIT_SECONDS):
-                    await budget.overdraft.acquire()
-            except TimeoutError:
-                line = f"the request waited {WAIT_SECONDS:g} s for earlier ones; try again later"
-                raise HttpError(budget.status, line) from None
+            await budget.wait_for_overdraft()
             if size > budget.free:
                 self._has_overdraft = True
                 return

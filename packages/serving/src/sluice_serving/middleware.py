@@ -27,6 +27,7 @@ from sluice_serving.http_body import (
     DisconnectedError,
     decompress,
     read_body,
+    require_client,
 )
 from sluice_serving.http_response import (
     App,
@@ -49,10 +50,14 @@ from sluice_serving.trace import TraceLog
 
 ARRIVED_AT = ContextVar[float]("arrived_at")
 """The `time.perf_counter` value at which the current request's body was fully read."""
+QUEUED_SECONDS = ContextVar("queued_seconds", default=0.0)
+"""How long the current request waited for earlier ones of its model before it was parsed."""
+PATIENCE_SECONDS = 0.1
+"""After this long a wait, a request is dropped if its client has left."""
 MAX_TINY_BYTES = 4 << 10
 """Even a full queue of such requests needs little memory."""
 SMALL_BYTES_PER_MODEL = 2 << 20
-MAX_SHARED_BYTES = 4 << 20
+MAX_SHARED_BYTES = 8 << 20
 """Only one larger body at a time is parsed."""
 HEADERS = "sluice.headers"
 """The ASGI scope key of the decoded headers of an inference request."""
@@ -150,27 +155,38 @@ async def _forward_request(
     with Share(_RECEIVED) as share:
         body = await read_body(receive, headers, _read_limit(), share)
         ARRIVED_AT.set(time.perf_counter())
+        QUEUED_SECONDS.set(0)
         handle = partial(_handle_body, app, scope, headers, sender, find_model)
         if len(body) <= MAX_TINY_BYTES and "content-encoding" not in headers:
             await handle(body)
         else:
-            await _handle_in_turn(handle, scope["path"], body, headers.get("content-encoding", ""))
+            await _handle_in_turn(
+                handle, receive, scope["path"], body, headers.get("content-encoding", "")
+            )
 
 
 async def _handle_in_turn(
-    handle: Callable[[bytes], Awaitable[None]], path: str, body: bytes, encoding: str
+    handle: Callable[[bytes], Awaitable[None]],
+    receive: Receive,
+    path: str,
+    body: bytes,
+    encoding: str,
 ) -> None:
     """Let a body wait as it was sent, until there is memory to decompress and parse it."""
-    size = most = _read_limit()
-    with suppress(BodyTooLargeError):
-        body, encoding = decompress(body, encoding, min(most, MAX_SMALL_BYTES)), ""
-        size = len(body)
-    is_large = bool(encoding) or size > MAX_SMALL_BYTES
+    most = _read_limit()
+    body, encoding = _decompress_within(body, encoding, min(most, MAX_SMALL_BYTES))
+    is_large = bool(encoding) or len(body) > MAX_SMALL_BYTES
     new = MemoryBudget(0 if is_large else SMALL_BYTES_PER_MODEL, HTTPStatus.SERVICE_UNAVAILABLE)
     with Share(_queues.setdefault((path, is_large), new)) as turn, Share(_PARSED) as parsed:
-        await turn.take(size)
+        await turn.take(len(body))
+        QUEUED_SECONDS.set(time.perf_counter() - ARRIVED_AT.get())
+        if encoding:
+            limit = min(most, MAX_SHARED_BYTES)
+            body, encoding = await asyncio.to_thread(_decompress_within, body, encoding, limit)
         if is_large:
-            await parsed.take(size)
+            await parsed.take(most if encoding else len(body))
+        if time.perf_counter() - ARRIVED_AT.get() > PATIENCE_SECONDS:
+            await require_client(receive)
         if encoding:
             body = await asyncio.to_thread(decompress, body, encoding, most)
         try:
@@ -178,6 +194,13 @@ async def _handle_in_turn(
         finally:
             if len(body) > MAX_SHARED_BYTES:  # runs before the next request takes its turn
                 asyncio.get_running_loop().call_soon(release_memory)
+
+
+def _decompress_within(body: bytes, encoding: str, most: int) -> tuple[bytes, str]:
+    """Return the decoded body without an encoding, or both unchanged if it would be too large."""
+    with suppress(BodyTooLargeError):
+        return decompress(body, encoding, most), ""
+    return body, encoding
 
 
 async def _handle_body(

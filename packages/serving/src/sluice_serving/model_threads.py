@@ -171,11 +171,12 @@ class ModelThreads:
             self._idle.append(worker)
 
 
-def shield_quietly(work: Awaitable[Result]) -> Awaitable[Result]:
+async def shield_quietly(work: Awaitable[Result]) -> Result:
     """Like `asyncio.shield`, but without logging unretrieved exceptions unescaped."""
     task = asyncio.ensure_future(work)
     task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
-    return asyncio.shield(task)
+    await asyncio.wait([task])
+    return task.result()
 
 
 def has_too_many_abandoned_threads() -> bool:

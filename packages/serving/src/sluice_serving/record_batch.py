@@ -4,7 +4,6 @@ The protocol is described in docs/internals/stream-scoring.md. The predictions a
 ledger from here, because only the scorer knows which of them it has delivered.
 """
 
-import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -36,7 +35,6 @@ from sluice_serving.v2_schema import validate_v2
 FAN_OUT = 8
 """Rows that fail together are tried again in this many parts. Two would take twice as many calls
 if every row is invalid, as after a schema change."""
-_ROW = re.compile(r"^row 0: ")
 Result = TypeVar("Result")
 
 
@@ -176,7 +174,7 @@ class BatchScorer:
 
 def _describe_problem(row: int, error: Exception) -> RowProblem:
     if isinstance(error, RejectedRequestError):
-        problems = [replace(one, text=_ROW.sub("", one.text)) for one in error.problems]
+        problems = [replace(one, row=None) for one in error.problems]
         reason = format_problems(problems)
         return RowProblem(row, Outcome.REJECTED, problems[0].code, reason, error)
     if isinstance(error, FailedModelError):

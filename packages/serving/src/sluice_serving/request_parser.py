@@ -124,7 +124,7 @@ class RequestParser:
             try:
                 values[name] = _extract_values(tensor, self._types[name])
             except InvalidValueError as error:
-                problems.append(RequestProblem(field=name, text=str(error), code=error.code))
+                problems.append(error.to_problem(name))
         return values
 
 

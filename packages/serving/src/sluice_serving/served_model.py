@@ -26,9 +26,10 @@ from sluice_serving.errors import (
 from sluice_serving.examples import build_examples
 from sluice_serving.feature_lookup import FeatureLookup
 from sluice_serving.json_rows import BodyFormat
+from sluice_serving.limits import read_body_limit
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import Outcome
-from sluice_serving.middleware import ARRIVED_AT
+from sluice_serving.middleware import ARRIVED_AT, QUEUED_SECONDS
 from sluice_serving.model_metadata import publish_interface
 from sluice_serving.model_service import ModelService, drop_gateway_headers, read_identity
 from sluice_serving.openapi import build_openapi
@@ -137,7 +138,7 @@ class ServedModel:
             ended = time.perf_counter()
             service.metrics.busy_seconds.inc(ended - ARRIVED_AT.get(started))
             if not request.headers.get(FALLBACK_HEADER):
-                service.metrics.count(outcome, max(ended - started, late))
+                service.metrics.count(outcome, max(ended - started + QUEUED_SECONDS.get(), late))
         return response
 
     def describe(self) -> dict[str, str]:
@@ -203,6 +204,7 @@ class ServedModel:
             self._watch = loop.call_later(WATCH_SECONDS, self._end_process_if_stuck)
 
     async def _load(self, folder: Path) -> None:
+        read_body_limit()  # an invalid one would fail every request
         settings = load_settings(self._extra, name=self.name, environ=os.environ)
         service = await asyncio.to_thread(ModelService.from_package, folder, settings)
         self.inputs = describe_inputs(service.contract)

@@ -14,7 +14,7 @@ from typing import Any, Self, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from .problems import format_names, format_row_error
+from .problems import RequestProblem, format_names, format_row, format_value
 from .times import parse_time
 
 Array: TypeAlias = NDArray[Any]
@@ -29,9 +29,13 @@ BOOLEANS: Types = frozenset({bool, int, float, type(None)})
 class InvalidValueError(Exception):
     """A value is invalid for its column. The message identifies the row."""
 
-    def __init__(self, message: str, *, code: str = "InvalidValue") -> None:
-        super().__init__(message)
-        self.code = code
+    def __init__(self, message: str, *, code: str = "InvalidValue", row: int | None = None) -> None:
+        super().__init__(format_row(row) + message)
+        self.code, self._text, self._row = code, message, row
+
+    def to_problem(self, field: str) -> RequestProblem:
+        """Return the error as the problem of a field."""
+        return RequestProblem(field=field, text=self._text, code=self.code, row=self._row)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -189,9 +193,7 @@ def _to_int64(values: list[Any]) -> Array:
         return np.array(values, dtype=np.int64)
     except OverflowError:
         bad = [row for row, value in enumerate(values) if not -(2**63) <= value < 2**63]
-        raise InvalidValueError(
-            format_row_error(bad, values, "does not fit into 64 bits"), code="Overflow"
-        ) from None
+        raise _reject_rows(bad, values, "does not fit into 64 bits", code="Overflow") from None
 
 
 def _to_float64(values: list[Any]) -> NDArray[np.float64]:
@@ -201,9 +203,7 @@ def _to_float64(values: list[Any]) -> NDArray[np.float64]:
         bad = [
             row for row, value in enumerate(values) if value is not None and abs(value) > MAX_FLOAT
         ]
-        raise InvalidValueError(
-            format_row_error(bad, values, "does not fit into 64 bits"), code="Overflow"
-        ) from None
+        raise _reject_rows(bad, values, "does not fit into 64 bits", code="Overflow") from None
     _raise_for_rows(values, np.isinf(numbers), "is not finite", code="NotFinite")
     return numbers
 
@@ -245,14 +245,19 @@ def _check_range(column: ColumnRule, values: list[Any], numbers: Array) -> Array
 def _check_types(values: list[Any], allowed: Types, what: str, *, code: str) -> None:
     if not allowed.issuperset(map(type, values)):
         bad = [row for row, value in enumerate(values) if type(value) not in allowed]
-        raise InvalidValueError(format_row_error(bad, values, what), code=code)
+        raise _reject_rows(bad, values, what, code=code)
 
 
 def _raise_for_rows(values: list[Any], bad: Array, what: str, *, code: str) -> None:
     if bad.any():
-        raise InvalidValueError(
-            format_row_error(np.flatnonzero(bad).tolist(), values, what), code=code
-        )
+        raise _reject_rows(np.flatnonzero(bad).tolist(), values, what, code=code)
+
+
+def _reject_rows(bad: list[int], values: list[Any], what: str, *, code: str) -> InvalidValueError:
+    """Describe the first invalid row and count the remaining ones."""
+    others = len(bad) - 1
+    more = f" (and {others} more row{'s' * (others > 1)})" if others else ""
+    return InvalidValueError(f"{format_value(values[bad[0]])} {what}{more}", code=code, row=bad[0])
 
 
 _PARSERS: dict[str, Callable[[ColumnRule, list[Any]], Array]] = {

@@ -19,8 +19,11 @@ class RequestProblem:
     code: str = "InvalidValue"
     """Stable identifier of the cause. The message may change between releases."""
 
+    row: int | None = None
+    """The first invalid row, if the problem is in particular rows."""
+
     def __str__(self) -> str:  # type: ignore[explicit-override]  # needs Python 3.12
-        return f"{format_name(self.field)}: {self.text}"
+        return f"{format_name(self.field)}: {format_row(self.row)}{self.text}"
 
 
 class InvalidInputError(ValueError):
@@ -48,12 +51,9 @@ def format_names(names: Sequence[str]) -> str:
     return f"{listed} and {more} more" if more > 0 else listed
 
 
-def format_row_error(bad: list[int], values: list[Any], what: str) -> str:
-    """Describe the first invalid row and count the remaining ones."""
-    first = bad[0]
-    others = len(bad) - 1
-    more = f" (and {others} more row{'s' * (others > 1)})" if others else ""
-    return f"row {first}: {format_value(values[first])} {what}{more}"
+def format_row(row: int | None) -> str:
+    """Return the prefix that names a row, if there is one."""
+    return "" if row is None else f"row {row}: "
 
 
 def format_value(value: Any) -> str:

@@ -79,7 +79,7 @@ class TableParser:
             try:
                 columns[name] = self._parsers[name](values[name])
             except InvalidValueError as error:
-                problems.append(RequestProblem(field=name, text=str(error), code=error.code))
+                problems.append(error.to_problem(name))
         if problems:
             raise InvalidInputError(problems)
         return columns if matrix is None else MatrixColumns(self._layout, matrix, columns)

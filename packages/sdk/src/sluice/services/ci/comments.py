@@ -1,5 +1,6 @@
 """Posts a report as one comment on a pull request or merge request, and keeps it up to date."""
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count
@@ -7,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import httpx
+from sluice_base.network import load_authorities
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ExternalError
 
@@ -61,7 +63,12 @@ def post_report(
     body = {"body": f"{marker}\n\n{format_report(read_report(folder), name, commit)}"}
     headers = {"authorization": f"Bearer {thread.token}"}
     try:
-        with httpx.Client(base_url=thread.api, headers=headers, timeout=_TIMEOUT_SECONDS) as client:
+        with httpx.Client(
+            base_url=thread.api,
+            headers=headers,
+            timeout=_TIMEOUT_SECONDS,
+            verify=load_authorities(os.environ),
+        ) as client:
             own = _find_comment(client, thread, marker)
             if own is None:
                 response = client.post(thread.comments, json=body)
