@@ -53,7 +53,10 @@ def test_a_failure_after_the_client_disconnects_is_not_logged(shield, is_logged,
         raise ValueError("what the caller sent")
 
     async def leave():
-        shield(fail()).cancel()
+        waiting = asyncio.ensure_future(shield(fail()))
+        await asyncio.sleep(0)
+        waiting.cancel()
+        del waiting
         await asyncio.wait(asyncio.all_tasks() - {asyncio.current_task()})
 
     asyncio.run(leave())

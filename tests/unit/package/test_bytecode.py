@@ -5,11 +5,12 @@ import platform
 import cloudpickle
 import pytest
 from sklearn.preprocessing import FunctionTransformer
-from sluice_package.bytecode import find_foreign_bytecode
+from sluice_package.bytecode import IMAGE_PYTHON, find_foreign_bytecode
 from sluice_package.model_loader import UnusableModelError, load_model
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
+from support.house import ROOT
 from support.messages import raises
 from support.models.packages import LOAN_CONTRACT, loans, write_model
 
@@ -44,3 +45,7 @@ def test_a_model_from_mlflow_names_its_own_python(tmp_path):
     (tmp_path / "MLmodel").write_text("flavors: {python_function: {python_version: 3.9.2}}")
     (tmp_path / "python_model.pkl").write_bytes(cloudpickle.dumps(lambda x: x))
     assert "Python 3.9," in find_foreign_bytecode(tmp_path)
+
+
+def test_the_warning_at_import_names_the_python_of_the_image():
+    assert f"python:{IMAGE_PYTHON}-" in (ROOT / "packages" / "serving" / "Dockerfile").read_text()

@@ -15,6 +15,8 @@ import yaml
 
 from sluice_package.layout import MODEL
 
+IMAGE_PYTHON: Final = "3.11"
+"""The Python of Sluice's container images."""
 BYTECODE_HINT: Final = (
     "save and run the model with the same Python, or move its functions and classes to a module"
     " and log that with MLflow's `code_paths`"
@@ -34,13 +36,18 @@ def find_foreign_bytecode(folder: Path, python: object = None) -> str:
     saved = re.match(r"\d+\.\d+", str(python or _read_mlflow_python(folder)))
     if saved is None or saved[0] == running:
         return ""
-    for path in sorted(folder.rglob("*")):
-        if path.is_file() and _has_bytecode(path):
-            return (
-                f"{path.relative_to(folder)} contains code that was compiled by Python {saved[0]},"
-                f" which Python {running} cannot run"
-            )
-    return ""
+    if (path := find_bytecode(folder)) is None:
+        return ""
+    return (
+        f"{path} contains code that was compiled by Python {saved[0]}, which Python {running}"
+        " cannot run"
+    )
+
+
+def find_bytecode(folder: Path) -> Path | None:
+    """Return the first pickle with bytecode, relative to the folder."""
+    files = (path for path in sorted(folder.rglob("*")) if path.is_file())
+    return next((path.relative_to(folder) for path in files if _has_bytecode(path)), None)
 
 
 def _read_mlflow_python(folder: Path) -> object:

@@ -30,7 +30,7 @@ import sys, threading, time
 ONE_AT_A_TIME = threading.Lock()
 
 def add(frame):
-    hour = frame["hour"].iloc[0] if "mlserver" in sys.modules else 0
+    hour = frame["hour"].iloc[0] if "sluice_serving.launcher" in sys.modules else 0
     assert hour != {RAISES}
     with ONE_AT_A_TIME:
         time.sleep({{{IS_SLOW}: 0.1, {HANGS}: 1.5}}.get(hour, 0))

@@ -1,6 +1,7 @@
 """Packages a model that was trained outside Sluice, and registers it."""
 
 import shlex
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from sluice_components.registry_address import find_default_uri
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
 from sluice_core.errors import ModelNotFoundError
+from sluice_package.bytecode import BYTECODE_HINT, IMAGE_PYTHON, find_bytecode
 from sluice_package.digest import MANIFEST
 from sluice_package.errors import PackageError
 from sluice_package.objective import (
@@ -252,6 +254,11 @@ def _check_server(made: Imported, package: ModelPackage) -> Iterator[str]:
     """Yield warnings if the model server cannot serve the package. Skip compiled models."""
     if made.compilation.is_compiled:
         return
+    if not sys.version.startswith(f"{IMAGE_PYTHON}.") and (path := find_bytecode(package.folder)):
+        yield (
+            f"{path} contains bytecode, so a cluster's serving image, which has Python"
+            f" {IMAGE_PYTHON}, will refuse it; {BYTECODE_HINT}"
+        )
     needs = f"`{shlex.join(package.lineage['environment']['requirements'])}`"
     try:
         python = find_serving_python()
