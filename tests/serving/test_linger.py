@@ -26,7 +26,8 @@ def test_the_spool_of_an_unloaded_model_is_shipped_when_the_ledger_recovers(host
     )
     with running(server):
         server.infer(one_loan()).raise_for_status()
-        server.client.post("/v2/repository/models/loans/unload").raise_for_status()
+        if host == "mlserver":  # the other server unloads its model when it stops
+            server.client.post("/v2/repository/models/loans/unload").raise_for_status()
         server.process.send_signal(signal.SIGTERM)
         with pytest.raises(subprocess.TimeoutExpired):
             server.process.wait(3)

@@ -50,6 +50,7 @@ def test_a_trailer_is_not_treated_as_a_header(server):
 def test_a_failure_after_the_client_disconnects_is_not_logged(shield, is_logged, caplog):
     async def fail():
         await asyncio.sleep(0)
+        await asyncio.sleep(0)
         raise ValueError("what the caller sent")
 
     async def leave():

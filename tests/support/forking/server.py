@@ -6,6 +6,7 @@ the standard library itself.
 
 import atexit
 import contextlib
+import ctypes
 import fcntl
 import gc
 import importlib
@@ -21,6 +22,9 @@ import threading
 import traceback
 from pathlib import Path
 from typing import NoReturn
+
+PIDFD_OPEN = 434
+"""The number of the system call. Python from conda-forge lacks `os.pidfd_open`."""
 
 
 def serve(listener: socket.socket) -> socket.socket | None:
@@ -43,7 +47,7 @@ def serve(listener: socket.socket) -> socket.socket | None:
                 os.close(pidfd)
                 other.close()
             return client
-        clients[os.pidfd_open(pid)] = (pid, client)
+        clients[ctypes.CDLL(None).syscall(PIDFD_OPEN, pid, 0)] = (pid, client)
         reply(client, pid)
 
 

@@ -89,7 +89,9 @@ def _measure_losses(
 ) -> SegmentPerformance:
     rows, loss, capped = len(losses), float(losses.mean()), np.minimum(losses, overall.cap)
     if is_regression:
-        variance = (rows * capped.var() + PRIOR_ROWS * overall.variance) / (rows + PRIOR_ROWS - 1)
+        variance = (rows * float(capped.var()) + PRIOR_ROWS * overall.variance) / (
+            rows + PRIOR_ROWS - 1
+        )
     else:
         variance = HoldoutPerformance.from_accuracy(1 - loss, rows, None).variance
     return SegmentPerformance(rows=rows, loss=loss, capped_loss=capped.mean(), variance=variance)

@@ -43,7 +43,7 @@ def split_by_time(times: "pd.Series[pd.Timestamp]", split: TemporalSplit) -> Row
     )
     if not row_split.train.any() or not row_split.holdout.any():
         raise refuse_empty_side(
-            split, first, (row_split.train.sum(), row_split.holdout.sum()), times
+            split, first, (int(row_split.train.sum()), int(row_split.holdout.sum())), times
         )
     return row_split
 

@@ -54,7 +54,10 @@ WATCHED_KINDS = (
 """Policies are polled last, so that none is missed that was written before a deployment."""
 WATCH_SECONDS = 0.1
 """The interval between polls of the files."""
-QUIET_POLLS = 10
+IDLE_WATCH_SECONDS = 0.25
+IDLE_AFTER_SECONDS = 10.0
+"""The longer interval applies once no object has changed for this long."""
+QUIET_POLLS = 8
 """Polls after which the files are listed anyway, to notice manual edits."""
 REGISTRY_SECONDS = 2.0
 """The interval between lookups of the aliases that deployments follow."""
@@ -105,7 +108,7 @@ class Controller:
         """The last unexpected exception that was logged for each deployment."""
         self._now, self._heartbeat_file = clients.clock, home.root / "looked"
         self._heartbeat_at = datetime.min.replace(tzinfo=UTC)
-        self._objects, self._version = home.objects, -1
+        self._objects, self._version, self._changed_at = home.objects, -1, 0.0
         self._watch = FolderWatch(home.objects, WATCHED_KINDS)
         store, pending_actions = ObjectCache(), PendingActions()
         self._clock, self._queue = clock, WorkQueue(clock)
@@ -166,9 +169,11 @@ class Controller:
         """Watch only the version counter, which is much cheaper than listing all files."""
         # A write increases the counter before it changes its file, so the last poll may have
         # missed the change that ended the previous wait.
-        is_quiet, self._version = version == self._version, version
-        for _ in range(QUIET_POLLS if is_quiet else 1):
-            time.sleep(WATCH_SECONDS)
+        if has_changed := version != self._version:
+            self._version, self._changed_at = version, self._clock()
+        is_idle = self._clock() - self._changed_at > IDLE_AFTER_SECONDS
+        for _ in range(1 if has_changed else QUIET_POLLS):
+            time.sleep(IDLE_WATCH_SECONDS if is_idle else WATCH_SECONDS)
             if stop.is_set() or self._queue.oldest_seconds or self._objects.version != version:
                 return
             if self._gateway and self._gateway.has_changes():
@@ -191,9 +196,7 @@ class Controller:
             wait = self._reconcile(key)
             self._queue.done(key)
             passes[key] += 1
-            if wait == 0 and passes[key] >= MAX_PASSES:
-                wait = WATCH_SECONDS
-            if wait:
+            if wait := self._adjust_wait(wait, passes[key]):
                 next_due[key] = min(self._clock() + wait, next_due.get(key, math.inf))
             elif wait is not None:
                 self._queue.add(key)
@@ -201,6 +204,11 @@ class Controller:
             self._queue.add(key, due - self._clock())
         self._sign_stages()
         self._write_heartbeat()
+
+    def _adjust_wait(self, wait: float | None, passes: int) -> float | None:
+        if wait is not None and wait == POLL_INTERVALS.idle.total_seconds():
+            return wait - self._clock() % wait  # idle passes at one time share their reads of Envoy
+        return WATCH_SECONDS if wait == 0 and passes >= MAX_PASSES else wait
 
     def _sign_stages(self) -> None:
         if self._clock() >= self._next_sweep:

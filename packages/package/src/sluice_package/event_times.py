@@ -39,7 +39,7 @@ def measure_event_times(values: Values) -> EventTimes:
     seconds = times.astype(np.int64)
     if not seconds.size:
         return ()
-    return tuple(np.quantile(seconds // 60 * 60, LEVELS, method="nearest").tolist())
+    return tuple(map(int, np.quantile(seconds // 60 * 60, LEVELS, method="nearest")))
 
 
 def merge_event_times(*parts: tuple[EventTimes, int]) -> EventTimes:

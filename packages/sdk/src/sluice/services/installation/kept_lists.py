@@ -5,12 +5,14 @@ from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from threading import Lock
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import ObjectList
 from sluice_kube.resources import Kind
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
 
 MIN_OBJECTS: Final = 250
 """Fewer objects are listed again, which is cheap and does not take the second that a watch does."""
@@ -49,7 +51,7 @@ class KeptLists:
                     self._kept[kind, scope] = _Kept(objects=objects, listed_at=now, updated_at=now)
 
     def update(
-        self, api: KubernetesClient, kind: Kind, scopes: Collection[str], *, is_refresh: bool
+        self, api: "KubernetesClient", kind: Kind, scopes: Collection[str], *, is_refresh: bool
     ) -> dict[str, ObjectList]:
         """Return the current objects of each namespace, or nothing if they must be listed.
 
