@@ -28,7 +28,7 @@ from support.models.foreign_models import (
     make_rows,
     save_function,
 )
-from support.serving.process import Server, running
+from support.serving.process import MLSERVER, Server, running
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
 NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}
@@ -104,7 +104,12 @@ def server(folder, made):
             )
     first = made["pickle"]
     with running(
-        Server(folder=folder / "server", package=first["package"], digest=first["digest"])
+        Server(
+            host="mlserver",
+            folder=folder / "server",
+            package=first["package"],
+            digest=first["digest"],
+        )
     ) as up:
         paths = [f"/v2/models/{kind}{end}/ready" for kind in made for end in ("", "-original")]
         eventually(
@@ -229,7 +234,8 @@ def test_a_library_that_the_server_lacks_is_reported(folder, tmp_path):
     def answer(rows):
         return rows["net income"] * len(__import__("fastavro").__name__)
 
-    found = package(folder, save_function(tmp_path / "model", answer), variables={})
+    as_in_image = {"SLUICE_SERVING_PYTHON": str(MLSERVER.with_name("python"))}
+    found = package(folder, save_function(tmp_path / "model", answer), variables=as_in_image)
     assert_message(
         found["warnings"][-1],
         "No module named 'fastavro'",
