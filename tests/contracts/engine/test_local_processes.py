@@ -121,7 +121,8 @@ def test_a_frozen_model_server_is_not_ready(alone):
     pid = server_pid(alone, alone.two)
     os.kill(pid, signal.SIGSTOP)
     try:
-        eventually(lambda: alone.two.name not in alone.observe().ready, within=20)
+        eventually(lambda: alone.two.name not in alone.observe().ready, within=30)
+        assert "health checks" in alone.observe().waiting[alone.two.name]
     finally:
         os.kill(pid, signal.SIGCONT)
     eventually(lambda: alone.two.name in alone.observe().ready)

@@ -5,6 +5,7 @@ import json
 import multiprocessing
 import os
 import threading
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
@@ -89,23 +90,6 @@ def test_the_proxy_is_bypassed_in_a_pod_and_for_a_listed_network(
     Predictor(f"http://{host}", "loans").close()
 
 
-@pytest.mark.parametrize("turns", range(1, 5))
-def test_a_connection_that_expires_as_a_request_begins_loses_no_request(url, monkeypatch, turns):
-    clock = SimpleNamespace(monotonic=lambda: 0)
-    monkeypatch.setattr("httpcore._async.http11.time", clock)
-
-    async def send_two():
-        async with AsyncPredictor(url, "loans", retries=0) as model:
-            await model.metadata()
-            first = asyncio.create_task(model.metadata())
-            for _ in range(turns):
-                await asyncio.sleep(0)
-            clock.monotonic = lambda: 60
-            return await model.metadata(), await first
-
-    assert all(one.revision for one in asyncio.run(send_two()))
-
-
 def test_concurrent_requests_share_a_limited_number_of_connections(url, monkeypatch):
     monkeypatch.setattr("sluice_client.connections.MAX_CONNECTIONS", 3)
 
@@ -114,3 +98,18 @@ def test_concurrent_requests_share_a_limited_number_of_connections(url, monkeypa
             return await asyncio.gather(*(model.metadata() for _ in range(20)))
 
     assert len({one.revision for one in asyncio.run(send_many())}) == 3
+
+
+def test_connections_that_expire_during_a_burst_lose_no_request(url, monkeypatch):
+    clock = SimpleNamespace()
+    monkeypatch.setattr("httpcore._async.http11.time", clock)
+
+    async def send_two_bursts(readings_until_expiry):
+        async with AsyncPredictor(url, "loans", retries=0) as model:
+            clock.monotonic = lambda: 0
+            await asyncio.gather(*(model.metadata() for _ in range(5)))
+            clock.monotonic = partial(next, iter([0] * readings_until_expiry), 60)
+            return await asyncio.gather(*(model.metadata() for _ in range(5)))
+
+    for readings in range(0, 60, 2):
+        assert all(one.revision for one in asyncio.run(send_two_bursts(readings)))

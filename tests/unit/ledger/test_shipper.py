@@ -11,7 +11,7 @@ import pytest
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.records import Target
 from sluice_ledger.shipper import Shipper, backoff_seconds
-from sluice_ledger.spool import Spool
+from sluice_ledger.spool import Spool, claim_segment
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
 from support.eventually import eventually
@@ -222,3 +222,11 @@ def test_a_ledger_that_accepts_no_classes_still_gets_the_predictions(tmp_path):
     shipper.start()
     assert shipper.stop(timeout=10)
     assert (shipper.state.shipped, shipper.state.failures, arrived(place)) == (1, 0, 1)
+
+
+def test_only_one_shipper_at_a_time_claims_a_segment(tmp_path):
+    (segment := tmp_path / "1.blocks").touch()
+    with claim_segment(segment) as first, claim_segment(segment) as second:
+        assert (first, second) == (True, False)
+    with claim_segment(segment) as later:
+        assert later

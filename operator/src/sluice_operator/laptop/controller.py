@@ -161,7 +161,7 @@ class Controller:
         streams = self._streams.run() if self._streams else nullcontext()
         with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run(), self.audit.run():
             while not stop.is_set():
-                version = self._objects.version
+                version = self._read_version()
                 self.reconcile_due()
                 self._wait_for_work(stop, version)
 
@@ -174,10 +174,16 @@ class Controller:
         is_idle = self._clock() - self._changed_at > IDLE_AFTER_SECONDS
         for _ in range(1 if has_changed else QUIET_POLLS):
             time.sleep(IDLE_WATCH_SECONDS if is_idle else WATCH_SECONDS)
-            if stop.is_set() or self._queue.oldest_seconds or self._objects.version != version:
+            if stop.is_set() or self._queue.oldest_seconds or self._read_version() != version:
                 return
             if self._gateway and self._gateway.has_changes():
                 return
+
+    def _read_version(self) -> int:
+        try:
+            return self._objects.version
+        except (OSError, UnavailableError):  # the next write reports it
+            return -1
 
     def reconcile_due(self) -> None:
         """Reconcile every deployment that is due."""
