@@ -28,7 +28,7 @@ StringList = Annotated[tuple[str, ...], BeforeValidator(split_list)]
 PREFIX = "SLUICE_"
 FILE = "_FILE"
 SET_BY_IMAGE: Final = ("SLUICE_SERVING_PYTHON",)
-"""Variables set for pipeline steps in the image that the monitor also runs from."""
+"""Variables that an image may set for pipeline steps. The monitor runs from the same image."""
 _TOOL_VARIABLES: Final = (
     "SLUICE_NODE_HOME",
     "SLUICE_NODE_NAME",
