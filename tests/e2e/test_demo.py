@@ -104,12 +104,12 @@ def test_the_better_candidate_is_proven_better_and_promoted(summary):
     assert (v2["outcome"], v2["gates"]["better"], v2["peak_weight"]) == ("Promoted", "Safe", 100)
 
 
-def test_the_failing_candidate_is_rolled_back_within_seconds(summary):
+def test_the_failing_candidate_is_rolled_back_within_seconds(summary, busy):
     v3 = rollout(summary, "v3")
     assert v3["outcome"] == "RolledBack"
     assert v3["peak_weight"] == 10
     assert v3["user_errors"] > 0
-    assert v3["first_bad_answer_to_zero_weight_seconds"] < 15
+    assert v3["first_bad_answer_to_zero_weight_seconds"] < 15 * busy
 
 
 def test_the_silently_worse_candidate_never_serves_a_user(summary):

@@ -114,3 +114,8 @@ def test_the_verdict_and_the_samples_are_those_of_the_last_decision(bad):
     assert told["gates"] == {"errors": "Harm"}
     assert told["samples"] == {"errors": last.samples}
     assert last.samples > 0
+
+
+def test_a_request_that_was_open_at_the_rollback_counts_for_the_candidate(bad):
+    slow = replace(answer(bad.ended + 0.5, route=CANDIDATE, status=500), seconds=0.9)
+    assert build_summary(12.34, [slow], [bad])["failures_outside_candidate"] == []

@@ -31,9 +31,9 @@ def build_summary(
 
 
 def _is_from_candidate(response: ResponseSeen, candidates: dict[str, FinishedRollout]) -> bool:
-    """Return whether a candidate served the response during its rollout."""
+    """Return whether a candidate served a request that was sent before its rollout ended."""
     one = candidates.get(response.route)
-    return one is not None and one.began <= response.at <= one.ended
+    return one is not None and one.began <= response.at <= one.ended + response.seconds
 
 
 def _rollout_to_dict(one: FinishedRollout, responses: Sequence[ResponseSeen]) -> dict[str, Any]:
