@@ -7,14 +7,11 @@ import typer
 from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target, format_hint
 
-from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
+from sluice_cli.options import HomeOption, WorkspaceOption, is_typed, with_target_excluding
 
 
-def _parse_host(typed: str | None) -> str | None:
+def _parse_host(typed: str) -> str:
     from ipaddress import ip_address
-
-    if typed is None:
-        return None
 
     try:
         return str(ip_address("127.0.0.1" if typed == "localhost" else typed))
@@ -24,14 +21,9 @@ def _parse_host(typed: str | None) -> str | None:
 
 
 def up(
+    line: typer.Context,
     home: HomeOption = HOME,
-    port: Annotated[
-        int | None,
-        typer.Option(
-            help="port for prediction requests",
-            show_default=f"{defaults.PORT}, or as before a crash",
-        ),
-    ] = None,
+    port: Annotated[int, typer.Option(help="port for prediction requests")] = defaults.PORT,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     foreground: Annotated[
         bool, typer.Option("--foreground", help="run in the foreground until Ctrl-C")
@@ -43,26 +35,29 @@ def up(
         ),
     ] = None,
     host: Annotated[
-        str | None,
+        str,
         typer.Option(
             callback=_parse_host,
-            show_default="127.0.0.1, or as before a crash",
             metavar="ADDRESS",
             help="IP address to listen on; unless it is loopback, every deployment needs"
             " spec.access",
         ),
-    ] = None,
+    ] = "127.0.0.1",
 ) -> None:
-    """Start Envoy, a model server per revision, the rollout controller and the monitor locally."""
+    """Start Envoy, a model server per revision, the rollout controller and the monitor locally.
+
+    After a crash, --port and --host default to their previous values.
+    """
     from sluice.services.installation.local.control import choose_address, start
 
-    port, host = choose_address(home, port, host)
+    port, host = choose_address(
+        home, port if is_typed(line, "port") else None, host if is_typed(line, "host") else None
+    )
     if foreground:
         from sluice.services.server.process import serve
 
         serve(home, port, workspace, metrics_port, host)
         return
-
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
 
