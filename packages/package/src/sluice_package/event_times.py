@@ -2,15 +2,12 @@
 
 from itertools import pairwise
 from statistics import median
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
 
 from sluice_package.arrays import Values
 from sluice_package.variation import DAY
-
-if TYPE_CHECKING:
-    pass
 
 LEVELS: Final = np.linspace(0, 1, 17)
 MAX_GAP_SECONDS: Final = 4 * DAY

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
-from sluice_package.portable.columns import Array, Columns
+from sluice_package.portable.columns import Array, Columns, count_rows
 from sluice_package.portable.table_parser import MAX_EXACT_INTEGER
 from sluice_package.schema import Column, ColumnType
 
@@ -30,7 +30,7 @@ def read_times(column: Column | None, tensors: Inputs, sent: Columns) -> list[in
     Raises:
         RejectedRequestError: A time is invalid, or there is not one time per row.
     """
-    rows = len(sent[next(iter(sent))])
+    rows = count_rows(sent)
     if column is not None and column.name in sent:
         return _to_microseconds(sent[column.name])
     if column is None or not (values := read_extra_input(tensors, column.name)):

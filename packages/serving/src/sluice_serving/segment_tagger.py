@@ -15,7 +15,7 @@ from sluice_ledger.segments import (
     read_segment_policy,
 )
 from sluice_package.package import ModelPackage
-from sluice_package.portable.columns import Columns
+from sluice_package.portable.columns import Columns, count_rows
 from sluice_package.segments import SegmentColumn, Segments, list_definitions, read_segments
 
 from sluice_serving.request_parser import Inputs, read_extra_input
@@ -104,6 +104,6 @@ def _key_columns(revision: str, columns: Iterable[SegmentColumn]) -> dict[str, S
 def _assign(definition: SegmentColumn, tensors: Inputs, columns: Columns) -> list[str]:
     if definition.column in columns:
         return definition.assign(columns[definition.column])
-    rows = len(columns[next(iter(columns))])
+    rows = count_rows(columns)
     values = read_extra_input(tensors, definition.column)
     return definition.assign(values) if len(values) == rows else [ABSENT] * rows
