@@ -3,6 +3,9 @@
 enabled: true
 # Values that apply to all subcharts.
 global:
+  # What serves the models. `Kubernetes` needs no part of Seldon. With `Both`, each deployment's
+  # `spec.backend.type` chooses, which lets you move deployments from one to the other.
+  backend: SeldonV2
   # Overrides the registry of every image, for private registries and air-gapped clusters.
   imageRegistry: ''
   # Registry of Sluice's own images, such as `registry.example.com/ml`. For these images, it takes
@@ -73,10 +76,10 @@ settings:
   namespaces: []
   # Prometheus label that holds the namespace of the exporting server, or `-` for none.
   prometheusNamespaceLabel: namespace
-  # Metrics source for Seldon Core 2. `Seldon` reads requests from Seldon's agents and latency from
-  # the Sluice runtime. `OwnServers` reads both from the agents, and requires a Server named after
-  # each revision. `Runtime` reads both from the Sluice runtime. Seldon Core 1 uses its executor's
-  # metrics.
+  # Metrics source for Seldon Core 2. `Seldon` reads requests and latency from the Sluice runtime,
+  # and the requests of other runtimes from Seldon's agents. `OwnServers` reads both from the
+  # agents, and requires a Server named after each revision. `Runtime` reads only the Sluice
+  # runtime, as the Kubernetes backend does. Seldon Core 1 uses its executor's metrics.
   prometheusSeries: Seldon
   # Ledger that provides data for accuracy gates. Without it, those gates have no data. Model
   # servers also write to an `http` URL, so use a host name that they can resolve.

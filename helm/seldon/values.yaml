@@ -3,6 +3,9 @@
 enabled: true
 # Values that apply to all subcharts.
 global:
+  # What serves the models. `Kubernetes` needs no part of Seldon. With `Both`, each deployment's
+  # `spec.backend.type` chooses, which lets you move deployments from one to the other.
+  backend: SeldonV2
   # Overrides the registry of every image, for private registries and air-gapped clusters.
   imageRegistry: ''
   # Registry of Sluice's own images, such as `registry.example.com/ml`. For these images, it takes
@@ -131,12 +134,12 @@ gateway:
 server:
   # Create the Server `sluice`.
   install: true
-  # Number of model servers. Use one more than a Model's replicas, or Seldon 2.6.0 stops all traffic
-  # to the Model when a Pod terminates.
+  # Number of Seldon's model servers. Use one more than a Model's replicas, or Seldon 2.6.0 stops
+  # all traffic to the Model when a Pod terminates.
   replicas: 1
   # Capabilities that a Model requires in order to be scheduled on these servers.
   capabilities: [sluice]
-  # Sluice's MLServer image.
+  # Image of the model servers.
   image:
     # Image registry. Leave empty for the default registry.
     registry: ''
@@ -152,7 +155,7 @@ server:
   spoolSize: 1Gi
   # Percentage by which Models can exceed the requested memory (ServerConfig only).
   memoryOvercommitPercent: 10
-  # Resources of the mlserver container.
+  # Resources of the model server container.
   resources:
     # Resource requests.
     requests:
@@ -179,13 +182,13 @@ server:
       # CPU, in cores.
       cpu: '1'
       # Memory, in bytes.
-      memory: 256Mi
+      memory: 1Gi
   # Resources of rclone, which downloads model packages (ServerConfig only).
   rclone:
     # Resource requests.
     requests:
       # CPU, in cores.
-      cpu: 20m
+      cpu: 100m
       # Memory, in bytes.
       memory: 64Mi
     # Resource limits.

@@ -3,6 +3,9 @@
 enabled: false
 # Values that apply to all subcharts.
 global:
+  # What serves the models. `Kubernetes` needs no part of Seldon. With `Both`, each deployment's
+  # `spec.backend.type` chooses, which lets you move deployments from one to the other.
+  backend: SeldonV2
   # Overrides the registry of every image, for private registries and air-gapped clusters.
   imageRegistry: ''
   # Registry of Sluice's own images, such as `registry.example.com/ml`. For these images, it takes

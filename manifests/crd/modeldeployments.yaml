@@ -90,17 +90,20 @@ spec:
                   ingress: Istio
                 properties:
                   type:
-                    description: Major version of Seldon Core. Local mode (`sluice up`) uses its own engine
-                      for both.
+                    description: What serves the model in a cluster. A change between SeldonV2 and Kubernetes
+                      moves the deployment once no rollout is in progress. Local mode (`sluice up`) uses
+                      its own engine.
                     type: string
                     default: SeldonV2
                     enum:
                     - SeldonV2
                     - SeldonV1
+                    - Kubernetes
                     x-kubernetes-validations:
-                    - rule: self == oldSelf
-                      message: the backend type is immutable; create another ModelDeployment and move
-                        your clients to it
+                    - rule: self == oldSelf || (self in ['SeldonV2', 'Kubernetes'] && oldSelf in ['SeldonV2',
+                        'Kubernetes'])
+                      message: the backend type is immutable to or from SeldonV1; create another ModelDeployment
+                        and move your clients to it
                   isolation:
                     description: 'SeldonV2: whether a candidate gets its own model servers.'
                     type: string
@@ -122,15 +125,15 @@ spec:
                     - Istio
                     - Ambassador
                 x-kubernetes-validations:
-                - rule: self.isolation != 'Server' || self.type == 'SeldonV2'
+                - rule: self.isolation != 'Server' || self.type in ['SeldonV2', 'Kubernetes']
                   message: 'isolation: Server requires SeldonV2; use Shared, or set type: SeldonV2'
-                - rule: '!has(self.server) || self.type == ''SeldonV2'''
+                - rule: '!has(self.server) || self.type in [''SeldonV2'']'
                   message: 'server: this field requires SeldonV2; remove it, or set type: SeldonV2'
                 - rule: '!has(self.server) || self.isolation != ''Server'''
                   message: 'server: this field cannot be combined with isolation: Server; remove it, or
                     set isolation: Shared'
-                - rule: self.ingress != 'Ambassador' || self.type == 'SeldonV1'
-                  message: 'ingress: SeldonV2 uses its own router; remove this field, or set type: SeldonV1'
+                - rule: self.ingress != 'Ambassador' || self.type in ['SeldonV1']
+                  message: 'ingress: only SeldonV1 uses an ingress; remove this field, or set type: SeldonV1'
               model:
                 description: The model to serve.
                 type: object
@@ -163,8 +166,7 @@ spec:
                       maxLength: 63
                     maxItems: 16
                   memory:
-                    description: Memory per replica, for example `512Mi`. Seldon uses it to schedule the
-                      model.
+                    description: Memory per replica, for example `512Mi`. It is used to schedule the model.
                     type: string
                     default: ''
                     maxLength: 20
@@ -1853,7 +1855,8 @@ spec:
                 maximum: 50
                 minimum: 1
             x-kubernetes-validations:
-            - rule: self.backend.type != 'SeldonV1' || !self.strategy.steps.exists(s, has(s.preview))
+            - rule: self.backend.type in ['SeldonV2', 'Kubernetes'] || !self.strategy.steps.exists(s,
+                has(s.preview))
               message: 'strategy.steps: a preview requires the Sluice gateway, which Seldon Core 1 does
                 not use; set backend.type: SeldonV2, or use an approval step'
             - rule: self.gateTemplates.size() > 0 || self.strategy.steps.all(s, !has(s.analysis) || s.analysis.gates.all(n,
@@ -1933,7 +1936,7 @@ spec:
                 !self.model.uri.endsWith(''@champion''))'
               message: 'retraining: model.uri must be a registry alias that retraining can move, other
                 than champion, which marks the promoted version; use models:/NAME@challenger'
-            - rule: self.backend.type != 'SeldonV1' || !(has(self.outputs) || has(self.fallback))
+            - rule: self.backend.type in ['SeldonV2', 'Kubernetes'] || !(has(self.outputs) || has(self.fallback))
               message: outputs and fallback require the Sluice gateway, which SeldonV1 does not use; remove
                 them, or use SeldonV2
             - rule: '!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g, !has(g.threshold)
@@ -1951,12 +1954,12 @@ spec:
                 stable and hide a broken candidate; add a gate such as {name: max-errors, metric: ErrorRate,
                 comparison: Absolute, margin: "0.02"}'
             - rule: '!has(self.autoscaling) || !has(self.autoscaling.scaleDownDelay) || self.backend.type
-                == ''SeldonV2'''
+                in [''SeldonV2'', ''Kubernetes'']'
               message: SeldonV1 does not support autoscaling.scaleDownDelay; remove it
             - rule: '!has(self.autoscaling) || !has(self.model.replicas)'
               message: model.replicas and autoscaling both set the number of replicas; remove model.replicas,
                 and set autoscaling.minReplicas instead
-            - rule: '!has(self.stream) || self.backend.type == ''SeldonV2'''
+            - rule: '!has(self.stream) || self.backend.type in [''SeldonV2'', ''Kubernetes'']'
               message: 'SeldonV1 does not support stream; remove it, or set backend.type: SeldonV2'
           status:
             description: The observed state of the deployment. Only the operator writes it.
@@ -2287,6 +2290,11 @@ spec:
                   type: string
                   maxLength: 512
                 maxItems: 64
+              backend:
+                description: The backend that serves the deployment. Set only where the Kubernetes backend
+                  is in use.
+                type: string
+                maxLength: 128
               preview:
                 description: The preview step, while it runs.
                 type: object

@@ -22,11 +22,11 @@ from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.list_reader import ListReader
 from sluice_kube.login import login
 from sluice_kube.resources import CRD, EVENT, FIELD_MANAGER, LEASE, SELDON_EXPERIMENT, Kind
+from sluice_operator.backend.object_writer import ObjectWriter
+from sluice_operator.backend.objects import DesiredObject
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import cluster_role, lease_role, missing_permissions
-from sluice_operator.seldon.object_writer import ObjectWriter
-from sluice_operator.seldon.objects import DesiredObject
-from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.version import V2
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane

@@ -13,10 +13,10 @@ import yaml
 from prometheus_client import CollectorRegistry
 from sluice_ledger.server.metrics import Metrics
 from sluice_monitor.server.metrics import MonitorCollector, build_registry
+from sluice_operator.backend.autoscaler import METRIC
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import Settings
-from sluice_operator.seldon.autoscaler import METRIC
 from support.charts.helm import (
     CHARTS,
     LESS_GARBAGE_COLLECTION,

@@ -20,7 +20,14 @@ from support.kafka.server import run_broker
 from support.kube.control_plane import programs
 from support.local.packages import REGION
 from support.stack.image_pod import KubectlError, kubectl
-from support.stack.installation import NAMESPACE, RUNS, Stack, connect_gateway
+from support.stack.installation import (
+    HAS_SELDON,
+    NAMESPACE,
+    ROUTE_HEADER,
+    RUNS,
+    Stack,
+    connect_gateway,
+)
 from support.stack.loyalty import build_payments, deploy_loyalty, upload_payments
 from support.stack.packages import TRUTH, Shelf
 from support.stack.rollout import Deployment
@@ -267,7 +274,7 @@ def test_the_documented_commands_reach_the_model_from_outside(stack, users, tmp_
         way.terminate()
         way.wait()
     assert "200 OK" in said
-    assert f"x-seldon-route: :{MODEL}" in said
+    assert f"{ROUTE_HEADER}: {':' * HAS_SELDON}{MODEL}" in said
 
 
 def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, trainer) -> None:
@@ -297,7 +304,7 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
             for client in ("batch", "shop")
         )
         stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", uri)["stable"]
-        eventually(lambda: "x-seldon-route" in ask(shop).headers, within=60, every=0.5)
+        eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=60, every=0.5)
         stack.install("--set", "operator.settings.logLevel=DEBUG")  # its current values
         assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}
         assert [ask(token).status_code for token in (batch, batch, shop)] == [200, 429, 200]
@@ -314,7 +321,7 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
         stack.sluice("token", "revoke", "guarded", "batch", *where)
         with stack.timed("a revoked token ends"):
             eventually(lambda: ask(batch).status_code == 401, within=50, every=0.2)
-        stack.kill("sluice-0")
+        stack.kill("sluice-0" if HAS_SELDON else "-l sluice.dev/deployment=guarded")
         eventually(lambda: ask(shop).headers.get("x-sluice-fallback") == "default", within=60)
         assert len(ask_in_json(shop).json()["predictions"]) == 2
         for query in (
@@ -323,7 +330,7 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
             'envoy_http_lua_sluice_fallbacks{deployment="guarded",answer="default"}',
         ):
             eventually(partial(is_scraped, query), every=1.0)
-        eventually(lambda: "x-seldon-route" in ask(shop).headers, within=120, every=0.5)
+        eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=120, every=0.5)
         kubectl("delete", "modeldeployment", "guarded", *where)
 
 
@@ -368,7 +375,7 @@ def test_stream_candidates_are_judged_on_records_and_late_labels(stack, trainer)
 
         return eventually(order, within=240, every=0.5)
 
-    host = stack.get("pod", "sluice-0")["status"]["hostIP"].rpartition(".")[0] + ".1"
+    host = stack.find_host().rpartition(".")[0] + ".1"
     with stack.timed("rollouts on a stream"), run_broker(host=host) as broker:
         stream = create_stream(broker)
         stream |= {"labels": broker.create_topic("labels"), "idField": "order"}

@@ -35,6 +35,7 @@ OperatorSettings: Any = settings_part(
         "identity",
         "kubeconfig",
         "bind",
+        "backend",
         "gateway_namespaces",
         "require_access",
         "ledger_token_file",

@@ -42,6 +42,9 @@ class Part(BaseModel):
 class Global(Part):
     """Values that apply to all subcharts."""
 
+    backend: Literal["SeldonV2", "Kubernetes", "Both"] = "SeldonV2"
+    """What serves the models. `Kubernetes` needs no part of Seldon. With `Both`, each deployment's
+    `spec.backend.type` chooses, which lets you move deployments from one to the other."""
     image_registry: Annotated[str, Field(pattern=r"^([^\s/][^\s]*[^\s/])?$")] = ""
     """Overrides the registry of every image, for private registries and air-gapped clusters."""
     sluice_image_registry: Annotated[str, Field(pattern=r"^([^\s/]+(/[^\s/]+)*)?$")] = ""

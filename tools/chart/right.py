@@ -10,6 +10,7 @@ from sluice_operator.kube.rbac import (
     PERMISSIONS,
     build_gateway_rules,
     build_rules,
+    build_server_rules,
     build_stream_rules,
     cluster_role,
     lease_role,
@@ -21,7 +22,7 @@ SOURCE = "operator/src/sluice_operator/kube/rbac.py"
 
 
 def rules() -> str:
-    """Return the operator's cluster-scoped, namespaced, Lease, gateway and stream rules."""
+    """Return the operator's cluster-scoped, namespaced, Lease and optional rules."""
     everywhere = cluster_role()["rules"]
     lists = {
         "clusterRules": [rule for rule in everywhere if not _namespaced(rule)],
@@ -29,6 +30,7 @@ def rules() -> str:
         "leaseRules": lease_role()["rules"],
         "gatewayRules": build_gateway_rules(),
         "streamRules": build_stream_rules(),
+        "serverRules": build_server_rules(),
     }
     texts = "\n".join(_definition(f"operator.{name}", rules) for name, rules in lists.items())
     return f"{_mark(SOURCE)}\n{texts}"

@@ -99,21 +99,21 @@ class ModelServer(Part):
     install: bool = True
     """Create the Server `sluice`."""
     replicas: Count = 1
-    """Number of model servers. Use one more than a Model's replicas, or Seldon 2.6.0 stops all
-    traffic to the Model when a Pod terminates."""
+    """Number of Seldon's model servers. Use one more than a Model's replicas, or Seldon 2.6.0 stops
+    all traffic to the Model when a Pod terminates."""
     capabilities: tuple[str, ...] = ("sluice",)
     """Capabilities that a Model requires in order to be scheduled on these servers."""
     image: Image = Image(repository="sluice-serving")
-    """Sluice's MLServer image."""
+    """Image of the model servers."""
     spool_size: str = "1Gi"
     """Maximum size of the spool, which buffers predictions while the ledger is unavailable."""
     memory_overcommit_percent: Annotated[int, Field(ge=0, le=1000)] = 10
     """Percentage by which Models can exceed the requested memory (ServerConfig only)."""
     resources: Resources = sized("250m", "512Mi", "2", "1536Mi")
-    """Resources of the mlserver container."""
-    agent: Resources = sized("50m", "64Mi", "1", "256Mi")
+    """Resources of the model server container."""
+    agent: Resources = sized("50m", "64Mi", "1", "1Gi")
     """Resources of Seldon's agent (ServerConfig only)."""
-    rclone: Resources = sized("20m", "64Mi", "1", "256Mi")
+    rclone: Resources = sized("100m", "64Mi", "1", "256Mi")
     """Resources of rclone, which downloads model packages (ServerConfig only)."""
 
 

@@ -4,6 +4,15 @@
 {{- default (printf "%s-%s" .Release.Name .Chart.Name) .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
 {{- end }}
 
+{{- /* sluice.hasSeldon and sluice.hasKubernetes: empty unless global.backend includes that backend. */ -}}
+{{- define "sluice.hasSeldon" -}}
+{{- if ne (toString (.Values.global).backend) "Kubernetes" }}true{{ end }}
+{{- end }}
+
+{{- define "sluice.hasKubernetes" -}}
+{{- if has (.Values.global).backend (list "Kubernetes" "Both") }}true{{ end }}
+{{- end }}
+
 {{- define "sluice.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}

@@ -11,6 +11,10 @@
 - name: SLUICE_GATEWAY_NAMESPACES
   value: {{ join "," . | quote }}
 {{- end }}
+{{- if include "sluice.hasKubernetes" . }}
+- name: SLUICE_BACKEND
+  value: {{ .Values.global.backend }}
+{{- end }}
 {{- if .Values.gateway.requireAccess }}
 - name: SLUICE_REQUIRE_ACCESS
   value: "true"

@@ -21,6 +21,9 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 rules:
   {{- include "operator.gatewayRules" $ | nindent 2 }}
+  {{- if include "sluice.hasKubernetes" $ }}
+  {{- include "operator.serverRules" $ | nindent 2 }}
+  {{- end }}
   {{- with $.Values.gateway.tokenSecrets }}
   - apiGroups: [""]
     resources: [secrets]

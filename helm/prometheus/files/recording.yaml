@@ -15,6 +15,7 @@ groups:
             sum by (namespace, deployment, revision, le) (rate(sluice_request_seconds_bucket[5m])))
   # Measured in front of the model server, by Seldon's agent or executor, so that queue time is included.
   # An HTTP request that the client cancelled is not in the agent's per-model series. It is only a 502 of its Server.
+  # On the Kubernetes backend, the container model-server measures itself.
   - name: sluice-load
     interval: 15s
     rules:
@@ -27,7 +28,8 @@ groups:
               or label_replace(rate(seldon_model_infer_api_seconds_sum{code="502",server=~".+-[0-9a-f]{8}"}[1m]),
                 "revision", "$1", "server", "(.+)")
               or label_replace(rate(seldon_api_executor_server_requests_seconds_sum{predictor_name=~".+-[0-9a-f]{8}",service=~"predictions|.*/ModelInfer"}[1m]),
-                "revision", "$1", "predictor_name", "(.+)"),
+                "revision", "$1", "predictor_name", "(.+)")
+              or rate(sluice_busy_seconds_total{container="model-server"}[1m]),
             "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))
           unless on (namespace, revision) last_over_time(sluice_autoscaling_shadow[30s])
       - record: sluice:pod_attempts:rate1m
@@ -37,7 +39,8 @@ groups:
               or label_replace(rate(seldon_model_infer_api_seconds_count{code="502",server=~".+-[0-9a-f]{8}"}[1m]),
                 "revision", "$1", "server", "(.+)")
               or label_replace(rate(seldon_api_executor_server_requests_seconds_count{service=~"predictions|.*/ModelInfer"}[1m]),
-                "revision", "$1", "predictor_name", "(.+)"),
+                "revision", "$1", "predictor_name", "(.+)")
+              or rate(sluice_requests_total{container="model-server"}[1m]),
             "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))
           and sluice:pod_in_flight:mean1m
       # Seldon has no series before the first request. Report zero only if the runtime confirms it.

@@ -65,9 +65,9 @@ env:
 {{- include "seldon.featureStore" . }}
 {{- with include "sluice.telemetry" . }}{{ trim . | nindent 2 }}{{ end }}
 # Relax the ServerConfig's probes for busy nodes.
-startupProbe: {failureThreshold: 60}
-livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
-readinessProbe: {timeoutSeconds: 5}
+startupProbe: {timeoutSeconds: 10, failureThreshold: 60}
+livenessProbe: {timeoutSeconds: 15, failureThreshold: 6}
+readinessProbe: {timeoutSeconds: 15, failureThreshold: 6}
 resources: {{- include "seldon.resources" .Values.server.resources | indent 2 }}
 securityContext: {{- include "sluice.containerSecurity" . | nindent 2 }}
 volumeMounts: {{- include "seldon.mounts" . | nindent 2 }}
@@ -120,16 +120,18 @@ ports:
 startupProbe:
   httpGet: {path: /v2/health/live, port: server-http}
   periodSeconds: 3
+  timeoutSeconds: 10
   failureThreshold: 60
 livenessProbe:
   httpGet: {path: /v2/health/live, port: server-http}
   periodSeconds: 10
-  timeoutSeconds: 5
+  timeoutSeconds: 15
   failureThreshold: 6
 readinessProbe:
   httpGet: {path: /v2/health/live, port: server-http}
   periodSeconds: 5
-  timeoutSeconds: 5
+  timeoutSeconds: 15
+  failureThreshold: 6
 resources: {{- toYaml .Values.server.resources | nindent 2 }}
 securityContext: {{- include "sluice.containerSecurity" . | nindent 2 }}
 volumeMounts:

@@ -81,6 +81,7 @@ spec:
           readinessProbe:
             tcpSocket: {port: http}
             periodSeconds: 2
+            timeoutSeconds: 5
           # Envoy exits at once on SIGTERM. The Service takes up to 5 s to remove this Pod, a connection
           # accepts requests for 15 s, and its last request may take 15 s.
           lifecycle: {preStop: {sleep: {seconds: 35}}}

@@ -1,4 +1,4 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- if and .Values.networkPolicy.enabled (include "sluice.hasSeldon" $) }}
 {{- if not .Values.gateway.install }}
 {{- fail "seldon: networkPolicy.enabled allows access to the models only through the gateway, which is not installed; set gateway.install to true" }}
 {{- end }}

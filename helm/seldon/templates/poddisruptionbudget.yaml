@@ -1,5 +1,5 @@
 {{- /* Seldon's operator labels the Pods of a Server with its name. */ -}}
-{{- if .Values.server.install }}
+{{- if and .Values.server.install (include "sluice.hasSeldon" $) }}
 {{- include "sluice.budget" (list . .Values.server.replicas "seldon-server-name: sluice") }}
 {{- end }}
 {{- if .Values.gateway.install }}

@@ -1,7 +1,7 @@
 {{- /* Scrapes the metrics for error and latency gates, like helm/prometheus/templates/_config.tpl. It uses only ports
        that Seldon's own ServerConfig also declares, which excludes 8082. */ -}}
 {{- with .Values.podMonitor }}
-{{- if .enabled }}
+{{- if and .enabled (include "sluice.hasSeldon" $) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -1,4 +1,4 @@
-{{- if .Values.runtime.install }}
+{{- if and .Values.runtime.install (include "sluice.hasSeldon" $) }}
 # Every Seldon agent reads this Secret at startup, and exits if it is missing.
 apiVersion: v1
 kind: Secret

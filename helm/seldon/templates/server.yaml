@@ -1,4 +1,4 @@
-{{- if .Values.server.install }}
+{{- if and .Values.server.install (include "sluice.hasSeldon" $) }}
 apiVersion: mlops.seldon.io/v1alpha1
 kind: Server
 metadata:
@@ -26,6 +26,7 @@ spec:
         # Otherwise, one slow response would restart rclone and the agent. Earlier versions have no probe to extend.
         livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
         {{- end }}
+        readinessProbe: {timeoutSeconds: 5, failureThreshold: 6}
         securityContext: &least {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         # rclone stores its remotes here. The image's directory belongs to another user, which adds 5 seconds per remote.
         volumeMounts: [{name: rclone, mountPath: /rclone}]

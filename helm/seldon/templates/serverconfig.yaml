@@ -1,4 +1,4 @@
-{{- if .Values.serverConfig.install }}
+{{- if and .Values.serverConfig.install (include "sluice.hasSeldon" $) }}
 apiVersion: mlops.seldon.io/v1alpha1
 kind: ServerConfig
 metadata:
@@ -21,11 +21,12 @@ spec:
           {{- include "seldon.packages" . | nindent 10 }}
         ports:
           - {name: rclone, containerPort: 5572}
-        # rclone listens only on loopback, which TCP probes cannot reach.
+        # rclone listens only on loopback, which TCP probes cannot reach. This looks for its listening socket on port
+        # 5572 (hexadecimal 15C4), because starting a second rclone takes too long on a busy node.
         livenessProbe: &rclone
-          exec: {command: [rclone, rc, rc/noop]}
+          exec: {command: [grep, -q, ":15C4 00000000:0000 0A", /proc/net/tcp]}
           periodSeconds: 10
-          timeoutSeconds: 5
+          timeoutSeconds: 30
           failureThreshold: 6
         readinessProbe: *rclone
         lifecycle: &drain

@@ -8,6 +8,7 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "sluice.labels" $ | nindent 4 }}
   annotations: {{- toYaml . | nindent 4 }}
+{{- if include "sluice.hasSeldon" $ }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -19,4 +20,5 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: agent-role}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}
 {{- end }}

@@ -22,6 +22,9 @@
 {{- end }}{{- end }}
 {{- with .Subcharts.seldon }}{{- if .Values.networkPolicy.enabled }}
 {{- $_ := set $targets "servers" (list (dict "matchExpressions" (list (dict "key" "seldon-server-name" "operator" "Exists"))) (list 9006 8082)) }}
+{{- if include "sluice.hasKubernetes" . }}
+{{- $_ := set $targets "model-servers" (list (dict "matchLabels" (dict "app.kubernetes.io/name" "sluice-model-server")) (list 8082)) }}
+{{- end }}
 {{- end }}{{- end }}
 {{- range $name, $target := $targets }}
 ---

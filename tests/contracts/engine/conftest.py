@@ -1,14 +1,15 @@
-"""The environments that must pass the engine contract. Add a factory to add an engine."""
+"""The environments that must pass the engine contract. test_routing.py runs on all of them."""
 
 from collections.abc import Iterator
 
 import pytest
+from support.gateway.kubernetes_world import kubernetes_world
 from support.local.engine_world import EngineWorld, real_world, standin_world
 
-MAKERS = {"stand-in": standin_world, "real": real_world}
+MAKERS = {"stand-in": standin_world, "real": real_world, "kubernetes": kubernetes_world}
 
 
-@pytest.fixture(scope="package", params=MAKERS, ids=MAKERS.keys())
+@pytest.fixture(scope="package", params=["stand-in", "real"])
 def running(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[EngineWorld]:

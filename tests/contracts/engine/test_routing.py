@@ -8,8 +8,10 @@ import pytest
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
 from support.eventually import eventually
-from support.local.engine_world import DEPLOYMENT, EngineWorld
+from support.local.engine_world import DEPLOYMENT, LOAN, EngineWorld
 from support.messages import raises
+
+pytestmark = pytest.mark.parametrize("running", ["stand-in", "real", "kubernetes"], indirect=True)
 
 
 def test_all_requests_go_to_stable_when_the_candidate_has_no_weight(world: EngineWorld):
@@ -85,7 +87,7 @@ def test_a_request_without_an_id_gets_a_generated_one(world):
     assert "" not in ids
 
 
-def test_weights_change_within_a_tenth_of_a_second_and_no_request_fails(world):
+def test_weights_change_quickly_and_no_request_fails(world):
     took = []
     with world.load() as load:
         for turn in range(6):
@@ -97,13 +99,21 @@ def test_weights_change_within_a_tenth_of_a_second_and_no_request_fails(world):
             eventually(lambda weight=weight: world.is_settled(world.both(weight=weight)))
             took.append(_seconds_to_effect(load, asked, winner))
     assert load.failed == 0
-    assert statistics.median(took) <= 0.1
+    assert statistics.median(took) <= world.switch_seconds
 
 
 def _seconds_to_effect(load, asked: float, winner: str) -> float:
     """Return the seconds from the weight change until every request goes to the winner."""
     late = [sent for sent, _, _, by in load.answers if sent > asked and by != winner]
     return max(late, default=asked) - asked
+
+
+def test_a_response_has_the_time_by_which_slow_users_are_counted(world):
+    answer = world.client.post(f"{world.url}/v2/models/{DEPLOYMENT}/infer", json=LOAN)
+    assert (
+        int(answer.headers["x-envoy-upstream-service-time"])
+        <= answer.elapsed.total_seconds() * 1000
+    )
 
 
 def test_routing_is_idempotent(world):

@@ -2,7 +2,7 @@
 
 from sluice.services.installation.model_registry import tracking_uri
 from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
-from sluice_operator.local.envoy_config import ROUTE_HEADER
+from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_package.manifest import read_manifest
 from support.cli.printed import find_line
 from support.eventually import eventually

@@ -6,13 +6,13 @@ import httpx
 import pytest
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import BackendType
+from sluice_operator.backend.model_uri import ModelUriResolver
 from sluice_operator.controller.factory import SharedClients
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.registry.follow import ResolvedSpec
 from sluice_operator.registry.sync import RegistrySync
-from sluice_operator.seldon.model_uri import ModelUriResolver
 from support.models.mlflow_app import URL, Mlflow
 from support.operator.seldon import CORE_2
 from support.operator.world import NAMESPACE, OperatorWorld

@@ -19,7 +19,7 @@ from sklearn.preprocessing import FunctionTransformer
 
 from support.local.packages import COMMON, REGION, asking
 from support.models.packages import TARGET, write_model
-from support.stack.installation import OF_SELDON_V2, Stack
+from support.stack.installation import SERVING, Stack
 from support.stack.packages import TRUTH, Shelf
 from support.stack.training import Trainer
 
@@ -47,7 +47,8 @@ class Answer:
     @property
     def revision(self) -> str:
         """The revision that responded; empty for a fallback, or if no model server was called."""
-        return self.headers.get("x-seldon-route", "").strip(":").partition("_")[0]
+        route = self.headers.get("x-seldon-route") or self.headers.get("x-sluice-route", "")
+        return route.strip(":").partition("_")[0]
 
     @property
     def fallback(self) -> str:
@@ -123,7 +124,7 @@ def describe_failures(answers: Iterable[Answer]) -> dict[str, str]:
 def install_stack(stack: Stack, *values: str, files: Iterable[Path] = ()) -> httpx.Client:
     """A client of the gateway, once a model can be deployed."""
     stack.install(*(f"--values={file}" for file in files), "--set", ",".join((*VALUES, *values)))
-    for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *OF_SELDON_V2):
+    for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *SERVING):
         stack.await_rolled_out(part)
     stack.await_jobs()
     return open_gateway(stack)
@@ -131,7 +132,7 @@ def install_stack(stack: Stack, *values: str, files: Iterable[Path] = ()) -> htt
 
 def open_gateway(stack: Stack) -> httpx.Client:
     """Open a client of the gateway's NodePort."""
-    host = stack.get("pod", "sluice-0")["status"]["hostIP"]
+    host = stack.find_host()
     port = stack.get("service", "sluice-gateway")["spec"]["ports"][0]["nodePort"]
     return httpx.Client(
         base_url=f"http://{host}:{port}",

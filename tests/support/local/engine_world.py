@@ -61,6 +61,8 @@ class EngineWorld:
     """Request ids that a revision got, each with whether it was mirrored."""
     another: Callable[[str], Revision]
     """A third revision that has not run before; it takes a while to become ready."""
+    switch_seconds: float = 0.1
+    """How soon new weights take effect."""
     client: httpx.Client = field(default_factory=lambda: httpx.Client(timeout=20, trust_env=False))
 
     def ask(self, **headers: str) -> Answer:
@@ -154,7 +156,7 @@ def standin_world(folder: Path) -> Iterator[EngineWorld]:
             url=url,
             one=standin(models, "loans-one"),
             two=standin(models, "loans-two"),
-            seen_by=_received,
+            seen_by=list_received,
             another=lambda name: standin(models, name),
         )
 
@@ -191,7 +193,7 @@ def packaged(folder: Path, name: str) -> Revision:
     return Revision(name=name, uri=str(package), digest=loan_package(package))
 
 
-def _received(revision: Revision) -> list[tuple[str, bool]]:
+def list_received(revision: Revision) -> list[tuple[str, bool]]:
     asked = [request["headers"] for request in received(revision)]
     return [(headers["x-request-id"], "x-sluice-mirror" in headers) for headers in asked]
 

@@ -91,8 +91,8 @@ def main(folder: Path) -> None:
     if "crash" in served.behaviour:
         raise RuntimeError(served.behaviour["crash"])
     handler = type("ServedHandler", (Handler,), {"served": served})
-    port = read(folder / "settings.json")["http_port"]
-    Server(("127.0.0.1", port), handler).serve_forever()
+    settings = read(folder / "settings.json")
+    Server((settings["host"], settings["http_port"]), handler).serve_forever()
 
 
 if __name__ == "__main__":

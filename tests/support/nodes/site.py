@@ -66,7 +66,7 @@ class Site:
         spec = {"type": "NodePort", "selector": spec["selector"], "ports": [port]}
         head = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}}
         self.stack.apply(head | {"spec": spec})
-        host = httpx.URL(kubectl("config", "view", "-o=jsonpath={..server}")).host
+        host = self.stack.find_host()
         node_port = self.stack.get("service", name)["spec"]["ports"][0]["nodePort"]
         return httpx.Client(
             base_url=f"http://{host}:{node_port}",

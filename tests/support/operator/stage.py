@@ -34,8 +34,8 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.rbac import ROLE_NAME, cluster_role, lease_role, missing_permissions
-from sluice_operator.seldon.target import DeploymentTarget
 
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane, Request

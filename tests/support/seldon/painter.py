@@ -25,9 +25,9 @@ from sluice_kube.resources import (
     namespace_of,
     resource_version,
 )
-from sluice_operator.seldon.errors import RouterError
+from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.seldon.istio import parse_routes
-from sluice_operator.seldon.target import DeploymentTarget
 
 from support.seldon.states import (
     Manner,

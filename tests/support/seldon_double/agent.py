@@ -28,6 +28,8 @@ REQUEST_ID = "x-request-id"
 REPEATED = {400, 404}
 OWN_HOST = "0.0.0.0:9000"
 GRACE_SECONDS = 0.1
+MAX_CONNECTIONS = 20
+"""To the model server, for all of its models together."""
 NAME_IN_PATH = re.compile(r"(/v2/models/)[\w-]+(/versions/\w+)?")
 
 T = TypeVar("T")
@@ -80,6 +82,7 @@ class Agent:
         self._metrics = AgentMetrics(*replica)
         self._sources: dict[str, tuple[str, dict[str, str]]] = {}
         self._runners: list[web.AppRunner] = []
+        self._connections = asyncio.Semaphore(MAX_CONNECTIONS)
 
     @property
     def address(self) -> Address:
@@ -127,7 +130,10 @@ class Agent:
         """Serve another port with a handler."""
         application = web.Application(client_max_size=64 * 1024**2)
         application.router.add_route("*", "/{path:.*}", handler)
-        runner = web.AppRunner(application, access_log=None, shutdown_timeout=1)
+        cancels = port == self._doors.requests  # a request whose client has left is not counted
+        runner = web.AppRunner(
+            application, access_log=None, shutdown_timeout=1, handler_cancellation=cancels
+        )
         await runner.setup()
         await web.TCPSite(runner, self._doors.host, port).start()
         self._runners.append(runner)
@@ -153,7 +159,8 @@ class Agent:
         elif self._release.needs_infer_path and "/infer" not in asked.path:
             return Answer(status=400, body=b"Failed to get path termination for request")
         else:
-            answer = await self._asked_twice(internal, _renamed(asked, internal, body))
+            async with self._connections:
+                answer = await self._asked_twice(internal, _renamed(asked, internal, body))
         if internal:
             label = self._label(asked, internal)
             self._metrics.count(label, internal, answer.status, time.perf_counter() - started)

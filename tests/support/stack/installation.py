@@ -31,6 +31,10 @@ REAL_SELDON = "SLUICE_STACK_SELDON"
 
 Its kinds and the namespace must already exist.
 """
+BACKEND = os.environ.get("SLUICE_STACK_BACKEND", "")
+"""The value of `global.backend`. With `Kubernetes`, Seldon's kinds are removed from the node."""
+HAS_SELDON = BACKEND != "Kubernetes"
+ROUTE_HEADER = "x-seldon-route" if HAS_SELDON else "x-sluice-route"
 MORE_VALUES = "SLUICE_STACK_VALUES"
 """Environment variable: a values file that overrides ours."""
 SLUICE = Path(sys.executable).with_name("sluice")
@@ -38,7 +42,7 @@ PROFILE = ROOT / "helm" / "sluice" / "values-kind.yaml"
 READY_SECONDS = 420.0
 DEPLOYED = ("sluice-operator", "sluice-monitor", "sluice-ledger", "sluice-mlflow")
 STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus", "sluice-alertmanager")
-OF_SELDON_V2 = ("deployment/sluice-gateway", "statefulset/sluice")
+SERVING = ("deployment/sluice-gateway", *["statefulset/sluice"] * HAS_SELDON)
 
 Object = dict[str, Any]
 
@@ -80,6 +84,8 @@ class Stack:
         if release := os.environ.get(REAL_SELDON):
             said = f"seldon.serverConfig.install=false,seldon.runtime.release={release}"
             theirs = ("--set", "seldon.enabled=false" if is_seldon_v1() else said)
+        if BACKEND:
+            theirs = (*theirs, "--set", f"global.backend={BACKEND}")
         if more := os.environ.get(MORE_VALUES):
             theirs = (*theirs, "--values", more)
         chart = str(checkout / "helm" / "sluice")
@@ -91,7 +97,7 @@ class Stack:
             self.await_rolled_out(f"deployment/{name}")
         for name in STATEFUL:
             self.await_rolled_out(f"statefulset/{name}")
-        for name in () if is_seldon_v1() else OF_SELDON_V2:
+        for name in () if is_seldon_v1() else SERVING:
             self.await_rolled_out(name)
         self.await_jobs()
 
@@ -108,6 +114,10 @@ class Stack:
             kubectl("rollout", "status", name, "-n", self.namespace, timeout)
         except KubectlError as error:
             raise AssertionError(f"{error}\n{self.pods()}") from error
+
+    def find_host(self) -> str:
+        """The address of the node."""
+        return httpx.URL(kubectl("config", "view", "-o=jsonpath={..server}")).host
 
     def pods(self) -> str:
         """The Pods as kubectl lists them."""
@@ -170,7 +180,7 @@ def connect_gateway(stack: Stack) -> Iterator[httpx.Client]:
     spec = {"type": "NodePort", "selector": service["selector"], "ports": service["ports"]}
     stack.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
     port = stack.get("service", name)["spec"]["ports"][0]["nodePort"]
-    host = stack.get("pod", "sluice-0")["status"]["hostIP"]
+    host = stack.find_host()
     transport = httpx.HTTPTransport(retries=6)  # reconnect until kube-proxy knows the port
     try:
         with httpx.Client(base_url=f"http://{host}:{port}", transport=transport, timeout=30) as one:
@@ -206,7 +216,9 @@ def make_room() -> None:
         metadata = {"name": name, "labels": labels}
         body = {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
         kubectl("create", "-f", "-", stdin=json.dumps(body))
-    if not real:
+    if not HAS_SELDON:
+        kubectl("delete", "--ignore-not-found", *(f"--filename={one}" for one in SELDON_CRDS))
+    elif not real:
         install_double(NAMESPACE)
 
 

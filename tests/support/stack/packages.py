@@ -33,26 +33,12 @@ class Shelf:
 
     def lay(self, name: str, regions: Sequence[str] = tuple(TRUTH), *, guess: bool = False) -> str:
         """URI of a new revision that knows some regions, and is right about them or guesses."""
-        folder = self.trainer.folder / name
-        frame = pd.DataFrame({REGION: [*regions] * 20})
-        frame[TARGET] = frame[REGION].map(TRUTH)
-        estimator = DummyClassifier() if guess else LogisticRegression(C=100)
-        model = Pipeline(
-            [("encode", OneHotEncoder(handle_unknown="error")), ("estimator", estimator)]
-        )
-        write_model(folder, model.fit(frame[[REGION]], frame[TARGET]))
-        return self.publish(folder, frame, f"light/{name}")
+        self.copy(write_light(self.trainer.folder / name, regions, guess=guess), f"light/{name}")
+        return f"s3://{BUCKET}/light/{name}"
 
     def publish(self, folder: Path, frame: pd.DataFrame, target: str) -> str:
         """URI of a package of the model in the folder, which was fitted on these rows."""
-        seal(
-            folder,
-            contract=CONTRACT,
-            profile=profile_frame(frame, CONTRACT.profiled),
-            lineage={"data": "sha256:00", "code": folder.name},
-            metrics={"accepted": True},
-            card=f"# {folder.name}\n",
-        )
+        _seal(folder, frame)
         self.copy(folder, target)
         return f"s3://{BUCKET}/{target}"
 
@@ -63,6 +49,30 @@ class Shelf:
                 if file.is_file():
                     key = f"{target}/{file.relative_to(folder)}"
                     store.put_object(Bucket=BUCKET, Key=key, Body=file.read_bytes())
+
+
+def write_light(
+    folder: Path, regions: Sequence[str] = tuple(TRUTH), *, guess: bool = False
+) -> Path:
+    """A package that knows some regions, and is right about them or guesses."""
+    frame = pd.DataFrame({REGION: [*regions] * 20})
+    frame[TARGET] = frame[REGION].map(TRUTH)
+    estimator = DummyClassifier() if guess else LogisticRegression(C=100)
+    model = Pipeline([("encode", OneHotEncoder(handle_unknown="error")), ("estimator", estimator)])
+    write_model(folder, model.fit(frame[[REGION]], frame[TARGET]))
+    _seal(folder, frame)
+    return folder
+
+
+def _seal(folder: Path, frame: pd.DataFrame) -> None:
+    seal(
+        folder,
+        contract=CONTRACT,
+        profile=profile_frame(frame, CONTRACT.profiled),
+        lineage={"data": "sha256:00", "code": folder.name},
+        metrics={"accepted": True},
+        card=f"# {folder.name}\n",
+    )
 
 
 def light_rows(number: int, unknown: float, rare: float) -> list[dict[str, Any]]:

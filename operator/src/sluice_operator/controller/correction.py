@@ -10,8 +10,8 @@ from sluice_kube.errors import ConflictError, SluiceError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Kind, Object, name_of
 
+from sluice_operator.backend.objects import is_terminating
 from sluice_operator.controller.state import DeploymentState
-from sluice_operator.seldon.objects import is_terminating
 
 Specs = Mapping[tuple[Kind, str], Plain]
 """The spec of each object, by kind and name."""
@@ -20,7 +20,7 @@ Specs = Mapping[tuple[Kind, str], Plain]
 def collect_specs(owned: Mapping[Kind, tuple[Object, ...]]) -> Specs:
     """Return the spec of each object that is not being deleted."""
     return {
-        (kind, name_of(body)): body.get("spec") or {}
+        (kind, name_of(body)): body.get("spec") or body.get("data") or {}
         for kind, bodies in owned.items()
         for body in bodies
         if not is_terminating(body)

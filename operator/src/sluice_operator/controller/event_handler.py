@@ -25,12 +25,13 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice_operator.backend.autoscaler import read_deployment
 from sluice_operator.controller.desired_spec import uses_template
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS, get_target
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.autoscaler import read_deployment
+from sluice_operator.kube.rbac import POD_TEMPLATE
 from sluice_operator.seldon.server_capacity import read_size
 
 
@@ -70,7 +71,7 @@ class EventHandler:
             )
         if kind == GOVERNANCE_POLICY:
             return self.deployments()
-        if kind == MODEL_ATTESTATION:
+        if kind in {MODEL_ATTESTATION, POD_TEMPLATE}:
             return self._neighbours(body)
         if kind == MODEL_APPROVAL:
             return ((namespace_of(body), get_target(body)),)
@@ -116,6 +117,10 @@ class EventHandler:
             if self.store.find_problem(kind, namespace) or _is_installed(cluster, kind):
                 self.report_problem(kind, namespace, str(error))
             return
+        self.resync(kind, namespace, listing)
+
+    def resync(self, kind: Kind, namespace: str, listing: ObjectList) -> None:
+        """Update the cache from a list, and enqueue the affected deployments."""
         if kind == ROLLOUT_ACTION:
             concerned = self.pending_actions.replace_all(namespace, listing)
         else:

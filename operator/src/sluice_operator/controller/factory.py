@@ -11,11 +11,12 @@ from functools import partial
 
 from sluice_base.masking import hide_passwords
 from sluice_base.signals import call_on_stop_signal
+from sluice_core.api.backends import Capability
 from sluice_core.api.v1alpha1 import BackendType, Spec
 from sluice_core.controller.leader_election import LeaderElector
 from sluice_core.controller.log import configure_logging
 from sluice_core.text import escape_controls
-from sluice_core.types import Revision
+from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
@@ -26,6 +27,10 @@ from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import find_sqlite_file, open_ledger
 
+from sluice_operator.backend.interface import Backend
+from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
+from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
+from sluice_operator.controller.backend_move import BackendPair
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.manager import Operator
@@ -49,14 +54,15 @@ from sluice_operator.evidence.prometheus.metric_names import (
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kubernetes.engine import KubernetesEngine
+from sluice_operator.kubernetes.routes import LoadedRoutes
 from sluice_operator.registry.sync import RegistrySync
+from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource, ServingEngine
 from sluice_operator.seldon.engine import RouterReport, SeldonClients, SeldonEngine
 from sluice_operator.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.seldon.istio import VirtualServiceRoutes
-from sluice_operator.seldon.model_uri import ModelUriResolver
-from sluice_operator.seldon.target import LedgerToken, build_target
-from sluice_operator.seldon.version import version_for
+from sluice_operator.seldon.version import VERSIONS
 
 LEASE_READ_SECONDS = 2.0
 """Read timeout of the Lease client. It must leave time for retries before the renew deadline."""
@@ -74,6 +80,7 @@ SERIES: Mapping[tuple[BackendType, str], MetricNames] = {
     (BackendType.SELDON_V2, "OwnServers"): SELDON_V2_OWN_SERVERS,
     (BackendType.SELDON_V2, "Runtime"): RUNTIME,
     (BackendType.SELDON_V1, ""): SELDON_V1,
+    (BackendType.KUBERNETES, ""): RUNTIME,
 }
 """The metric names to query, by backend and, where it applies, `SLUICE_PROMETHEUS_SERIES`."""
 
@@ -86,12 +93,15 @@ class SharedClients:
     store: ObjectCache
     reports: Mapping[BackendType, RouterReport]
     resolve: Callable[[Revision, str], str]
-    """Returns the URI that Seldon can fetch a revision from, given its source if known."""
+    """Returns the URI of a revision's package, given its source if known."""
     registry: RegistrySync = field(default_factory=RegistrySync)
     prometheus: PrometheusCache | None
     namespace_label: str
     series: str
     gateway_namespaces: tuple[str, ...] = ()
+    has_seldon: bool = True
+    server_namespaces: tuple[str, ...] = ()
+    loaded_routes: LoadedRoutes = field(default_factory=LoadedRoutes)
     ledger: EvidenceSource | None
     ledger_url: str
     """The URL of the ledger for model servers, or empty if they cannot reach it."""
@@ -107,7 +117,8 @@ class SharedClients:
             serving = QuotaAwareEngine(
                 engine=engine, store=self.store, refusals=self.quotas, namespace=namespace_of(body)
             )
-        counted = self._open_counters(body, spec)
+        backend = engine.current if isinstance(engine, BackendPair) else spec.backend.type
+        counted = self._open_counters(body, spec, backend)
         sources = self._sources(counted)
         read_interface = counted.read_interface if counted else lambda _: NO_PROMETHEUS
         evidence = EvidenceByMetric(sources)
@@ -124,30 +135,75 @@ class SharedClients:
             builtin_metrics=frozenset(sources),
         )
 
-    def engine(self, body: Object, spec: Spec) -> SeldonEngine:
-        """Return the serving engine of one deployment."""
+    def engine(self, body: Object, spec: Spec) -> Backend:
+        """Return the backend of one deployment."""
         key, uid = (namespace_of(body), name_of(body)), body["metadata"]["uid"]
+        target = build_target(*key, uid, spec, self.ledger_url)
+        target = replace(target, ledger_token=self.ledger_token)
+
+        def resolve(revision: Revision) -> str:
+            moved = backend.read_sources().get(revision.name)
+            return moved or self.resolve(revision, self.registry.find_source(key, revision))
+
+        backend: Backend
+        if self._may_move(body, spec):
+            backend = BackendPair(
+                seldon=self._open_seldon(target, BackendType.SELDON_V2, resolve),
+                kubernetes=KubernetesEngine(
+                    target,
+                    cluster=self.cluster,
+                    store=self.store,
+                    loaded=self.loaded_routes,
+                    resolve=resolve,
+                    clock=self.clock,
+                ),
+                wanted=spec.backend.type if self.has_seldon else BackendType.KUBERNETES,
+                has_served="stable" in (body.get("status") or {}),
+            )
+        else:
+            backend = self._open_seldon(target, spec.backend.type, resolve)
+        return backend
+
+    def describe_backend(
+        self, body: Object, spec: Spec, routing: DesiredTraffic
+    ) -> tuple[str | None, tuple[Condition, ...]]:
+        """See `Dependencies.backend`."""
+        pair = self._may_move(body, spec) and self.engine(body, spec)
+        if not isinstance(pair, BackendPair):
+            return None, ()
+        return pair.current.value, (pair.build_condition(name_of(body), routing),)
+
+    def _may_move(self, body: Object, spec: Spec) -> bool:
+        """Return whether the Kubernetes backend is wanted, or could have the deployment."""
+        is_wanted = spec.backend.type is BackendType.KUBERNETES or not self.has_seldon
+        is_involved = is_wanted or namespace_of(body) in self.server_namespaces
+        return is_involved and spec.backend.type.supports(Capability.GATEWAY)
+
+    def _open_seldon(
+        self, target: DeploymentTarget, version: BackendType, resolve: Resolve
+    ) -> SeldonEngine:
         clients = SeldonClients(
             cluster=self.cluster,
             store=self.store,
-            report=self.reports[spec.backend.type],
-            resolve=lambda one: self.resolve(one, self.registry.find_source(key, one)),
+            report=self.reports[version],
+            resolve=resolve,
             clock=self.clock,
         )
-        target = build_target(*key, uid, spec, self.ledger_url)
-        target = replace(target, ledger_token=self.ledger_token)
-        return SeldonEngine(target, version_for(spec.backend.type), clients)
+        return SeldonEngine(target, VERSIONS[version], clients)
 
-    def _open_counters(self, body: Object, spec: Spec) -> PrometheusEvidence | None:
+    def _open_counters(
+        self, body: Object, spec: Spec, backend: BackendType
+    ) -> PrometheusEvidence | None:
         if self.prometheus is None:
             return None
-        return PrometheusEvidence(self.prometheus, self._series(spec), self._labels(body))
+        return PrometheusEvidence(self.prometheus, self._series(spec, backend), self._labels(body))
 
     def _open_users(
         self, body: Object, spec: Spec, requests: EvidenceSource
     ) -> EvidenceByUser | None:
         has_gateway = namespace_of(body) in self.gateway_namespaces
-        if self.prometheus is None or not has_gateway or spec.backend.type is BackendType.SELDON_V1:
+        has_gateway &= spec.backend.type.supports(Capability.GATEWAY)
+        if self.prometheus is None or not has_gateway:
             return None
         return EvidenceByUser(requests, PrometheusUserCounters(self.prometheus, self._labels(body)))
 
@@ -163,14 +219,13 @@ class SharedClients:
             sources |= dict.fromkeys(LedgerEvidence.METRICS, self.ledger)
         return sources
 
-    def _series(self, spec: Spec) -> MetricNames:
+    def _series(self, spec: Spec, backend: BackendType) -> MetricNames:
         if spec.fallback is not None:
             # Seldon's agents attribute fallback requests to the revision and omit timeouts
             return RUNTIME
         if spec.stream is not None and spec.stream.input is not None:
             # Seldon's agents count micro-batches, and have no series before a first request
             return RUNTIME
-        backend = spec.backend.type
         return SERIES[backend, self.series if backend is BackendType.SELDON_V2 else ""]
 
 
@@ -286,6 +341,8 @@ def dependencies_factory(
             namespace_label=settings.prometheus_namespace_label,
             series=settings.prometheus_series,
             gateway_namespaces=settings.gateway_namespaces,
+            has_seldon=settings.has_seldon,
+            server_namespaces=settings.server_namespaces,
             ledger=None,
             ledger_url="",
             ledger_token=token if token.secret else None,
@@ -306,6 +363,8 @@ def dependencies_factory(
             store=store,
             pending_actions=pending_actions,
             clients=build_clients,
+            backend=common.describe_backend,
+            loaded_routes=common.loaded_routes,
             registry=everywhere.registry,
             registries={name: one.registry for name, one in listed.items()},
             failing_revisions=factory.failing_revisions,

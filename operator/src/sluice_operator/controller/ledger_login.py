@@ -8,7 +8,7 @@ from sluice_kube.resources import SECRET
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
 
-from sluice_operator.seldon.target import LedgerToken
+from sluice_operator.backend.target import LedgerToken
 
 
 def open_with_secret(

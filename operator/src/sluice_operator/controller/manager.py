@@ -33,6 +33,7 @@ from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_a
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.relist import Relister
 from sluice_operator.controller.retention import RetentionCache
+from sluice_operator.controller.server_watch import ServerWatch
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.stage_signer import StageSigner
 from sluice_operator.controller.tracing import export_traces
@@ -95,7 +96,7 @@ class Operator:
     recorder_cluster: KubernetesApi
     """The recorders' separate connections, so that a rollback never waits for a record."""
     monitor_cluster: KubernetesClient | None = None
-    """The client that watches ModelMonitors. Without it, deployments show no monitor status."""
+    """The client that watches ModelMonitors and the objects of the Kubernetes backend."""
     open_ledger: OpenLedger | None = None
     """Opens the ledger that has a namespace's audit log. Without it, nothing is recorded."""
     leadership: Leadership
@@ -111,6 +112,7 @@ class Operator:
     recorder: RunRecorder = field(init=False)
     stage_signer: StageSigner = field(init=False)
     relister: Relister = field(init=False)
+    servers: ServerWatch = field(init=False)
     gateways: Gateways = field(init=False)
     streams: StreamWatch = field(init=False)
     _dependencies: Dependencies = field(init=False)
@@ -131,6 +133,7 @@ class Operator:
             store=self.store, pending_actions=self.pending_actions, queue=self.queue
         )
         self.relister = Relister(self.event_handler, self.recorder_cluster)
+        self.servers = ServerWatch(self.event_handler, self.settings.server_namespaces)
         self.metrics = Metrics(
             self.settings, lambda: self.reconciler.states_by_key if self.may_write() else {}
         )
@@ -139,6 +142,7 @@ class Operator:
             judging=timedelta(seconds=self.settings.poll_seconds), checkpoint=self._checkpoint
         )
         fenced_record = LeaderOnlyClient(self.recorder_cluster, self.may_write)
+        built = self.build_dependencies(fenced, self.store, self.pending_actions)
         self.gateways = Gateways(
             cluster=fenced_record,
             store=self.store,
@@ -146,6 +150,8 @@ class Operator:
             require_access=self.settings.require_access,
             notify=self.queue.add,
             has_user_counts=self._has_user_counts,
+            has_seldon=self.settings.has_seldon,
+            loaded=built.loaded_routes,
         )
         receivers = self.settings.receivers_file
         notifier = Notifier(ReceiversFile(receivers) if receivers else None)
@@ -157,7 +163,6 @@ class Operator:
             StreamIntervals(active=seconds / 2, idle=seconds * 2, status=STREAM_STATUS_SECONDS),
             self.queue.add,
         )
-        built = self.build_dependencies(fenced, self.store, self.pending_actions)
         audit = AuditWriter(
             self.open_ledger
             and AuditSources(self.open_ledger, self.recorder_cluster, self.store, built.clock)
@@ -231,6 +236,7 @@ class Operator:
         if self.monitor_cluster is not None:
             monitors = MonitorWatch(self.monitor_cluster, self._dependencies.monitors)
             monitors.start(self.settings.namespaces, self._stop)
+            self.servers.start(self.monitor_cluster, self._stop)
         self.gateways.start(self.may_write, self._stop)
         threads = workers.start(self.settings.workers)
         loops = {
@@ -365,6 +371,7 @@ class Operator:
         """List all objects while on standby, so that a new leader can start immediately."""
         try:
             self.event_handler.initial_list(self.cluster, WATCHED_KINDS, self.settings.namespaces)
+            self.servers.list_all(self.cluster)
         except ClusterError as error:
             _log.warning(
                 "Cannot read from the API server yet, so this replica cannot become the leader: %s",

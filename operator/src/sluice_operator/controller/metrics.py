@@ -14,12 +14,12 @@ from sluice_core.phase import DEGRADED, Phase
 from sluice_core.types import Revision
 from typing_extensions import override
 
+from sluice_operator.backend.autoscaling_metrics import collect_autoscaling
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.settings import Settings, settings_shown
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.rollout.status import Status
-from sluice_operator.seldon.autoscaling_metrics import collect_autoscaling
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 _WHO = ("namespace", "deployment")

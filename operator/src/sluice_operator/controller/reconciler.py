@@ -17,7 +17,7 @@ from sluice_core.controller.metadata import finalizer_patch, is_deleted
 from sluice_core.errors import SpecError
 from sluice_core.governance import LedgerState
 from sluice_core.phase import IDLE_PHASES, Phase
-from sluice_core.types import REGISTRY_PREFIX, Observation, ServingStatus
+from sluice_core.types import REGISTRY_PREFIX, DesiredTraffic, Observation, ServingStatus
 from sluice_kube.errors import (
     ClusterError,
     ConflictError,
@@ -28,6 +28,7 @@ from sluice_kube.errors import (
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
+from sluice_operator.backend.objects import is_model_server
 from sluice_operator.controller.audit.writer import AuditWriter
 from sluice_operator.controller.clearance import Clearances, Governed
 from sluice_operator.controller.clearance_status import restore_governance
@@ -52,6 +53,7 @@ from sluice_operator.controller.state import DeploymentState, ExternalStatus, Pe
 from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kubernetes.routes import LoadedRoutes
 from sluice_operator.message import Message, get_code
 from sluice_operator.notifications.outbox import restore_notifications
 from sluice_operator.registry.follow import remember_pinned
@@ -112,6 +114,11 @@ class Dependencies:
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
     """Returns whether a model started now would serve callers that its spec does not allow."""
+    backend: Callable[[Object, Spec, DesiredTraffic], tuple[str | None, tuple[Condition, ...]]] = (
+        lambda *_: (None, ())
+    )
+    """Returns `status.backend` and the backend's conditions."""
+    loaded_routes: LoadedRoutes = field(default_factory=LoadedRoutes)
     streams: StreamWatch | None = None
     read_retention: Callable[[str], timedelta | None] | None = None
     """Reads a namespace's retention period from its ledger. Unset if records are never deleted."""
@@ -253,7 +260,8 @@ class Reconciler:
         resolved = registry.report(key, spec, state.saved, resolved)
         known = state.registry = resolved.known
         is_reported = registry.writes_back and _uses_registry(spec, state.status)
-        conditions = resolved.conditions + deps.gateway(body, spec) + deps.namesakes(key)
+        backend, moving = deps.backend(body, spec, state.status.routing)
+        conditions = resolved.conditions + moving + deps.gateway(body, spec) + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         governed = state.governed = self._clearances.observe(
             key, resolved.spec or spec, state.status, state.governed.status, deps.clock()
@@ -263,6 +271,7 @@ class Reconciler:
             conditions=conditions + reports,
             governance=governed.status,
             stream=stream,
+            backend=backend,
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
             alias_error=resolved.error,
@@ -429,7 +438,8 @@ class Reconciler:
         left = [body for kind in TRAFFIC_KINDS for body in self._deps.store.owned(kind, *key)]
         waited = done.seen.now - (status.since or done.seen.now)
         if waited > done.spec.progress_deadline:  # Seldon is down: its finalizers hold the rest
-            return all(is_deleted(body) for body in left)
+            # The gateway drops the routes of a missing deployment, and Kubernetes its objects.
+            return all(is_deleted(body) or is_model_server(body) for body in left)
         return not left and routes is not None and not routes.weights
 
     def _remove_finalizer(self, body: Object) -> None:

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, model_validator
 from sluice_base.masking import HIDDEN, hide_passwords
+from sluice_core.api.backends import BackendType
 from sluice_core.controller.settings import (
     FILE,
     MAY_HOLD_PASSWORDS,
@@ -47,9 +48,10 @@ class Settings(PrometheusSettings):
     prometheus_series: Literal["Seldon", "OwnServers", "Runtime"] = "Seldon"
     """Metrics source for Seldon Core 2.
 
-    `Seldon` reads requests from Seldon's agents and latency from the Sluice runtime. `OwnServers`
-    reads both from the agents, and requires a Server named after each revision. `Runtime` reads
-    both from the Sluice runtime. Seldon Core 1 uses its executor's metrics.
+    `Seldon` reads requests and latency from the Sluice runtime, and the requests of other runtimes
+    from Seldon's agents. `OwnServers` reads both from the agents, and requires a Server named after
+    each revision. `Runtime` reads only the Sluice runtime, as the Kubernetes backend does. Seldon
+    Core 1 uses its executor's metrics.
     """
     ledger: str = ""
     """Ledger that provides data for accuracy gates. Without it, those gates have no data.
@@ -83,6 +85,8 @@ class Settings(PrometheusSettings):
 
     Their reports are the source of truth for traffic.
     """
+    backend: Literal["SeldonV2", "Kubernetes", "Both"] = "SeldonV2"
+    """The installed backends. With `Both`, each deployment's `spec.backend.type` chooses one."""
     gateway_namespaces: StringList = ()
     """Watched namespaces whose gateway the operator configures, separated by commas."""
     require_access: bool = False
@@ -161,6 +165,16 @@ class Settings(PrometheusSettings):
                 code="UnusedTokenSecret",
             )
         return self
+
+    @property
+    def has_seldon(self) -> bool:
+        """Whether Seldon Core 2 serves the deployments that choose no other backend."""
+        return self.backend != BackendType.KUBERNETES.value
+
+    @property
+    def server_namespaces(self) -> tuple[str, ...]:
+        """The namespaces with the Kubernetes backend."""
+        return () if self.backend == BackendType.SELDON_V2.value else self.gateway_namespaces
 
     @property
     def sharing(self) -> Sharing:

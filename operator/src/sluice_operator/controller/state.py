@@ -70,6 +70,7 @@ class ExternalStatus:
 
     conditions: tuple[Condition, ...] = ()
     registry: RegistryStatus | None = None
+    backend: str | None = None
     stream: StreamStatus | None = None
     governance: GovernanceStatus | None = None
     is_resolving: bool = False

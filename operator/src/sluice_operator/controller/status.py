@@ -92,7 +92,7 @@ class StatusView:
         failures = self.seen.serving.error, self.stall.message, *troubles
         access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
         reports = external.registry, external.notifications, external.stream, external.governance
-        return (*facts, weight, *reports, *failures, *access)
+        return (*facts, weight, external.backend, *reports, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
         """Return the status subresource as plain JSON, omitting fields without a value."""
@@ -116,6 +116,7 @@ class StatusView:
             "candidate": _named_revision(status.candidate, registry),
             "previous": _named_revision(status.previous, registry),
             "standby": _named_revision(status.standby, registry),
+            "backend": self.external.backend,
             "attempt": status.attempt,
             "step": _step(spec, status),
             "traffic": _traffic(status, seen),

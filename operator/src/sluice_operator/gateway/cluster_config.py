@@ -6,7 +6,7 @@ import io
 import json
 import tarfile
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sluice_operator.gateway import access, preview
 from sluice_operator.gateway.cluster_names import build_header_mutation
@@ -19,8 +19,9 @@ from sluice_operator.gateway.cluster_routes import (
     build_plain_routes,
     build_routes,
 )
-from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.envoy_api import CLIENT_OPTIONS, Json, build_typed
 from sluice_operator.gateway.oidc import build_jwks_clusters
+from sluice_operator.gateway.upstreams import build_upstream_clusters
 
 USERS_PORT = 9000
 LISTENER = "envoy.config.listener.v3.Listener"
@@ -35,13 +36,18 @@ class GatewayConfig:
     """A gzipped tar archive, because the routes of 400 deployments exceed a Secret's 1 MiB."""
     versions: frozenset[str]
     """One digest for each file. Envoy reports the digests that it has accepted."""
+    sources: Mapping[str, int] = field(default_factory=dict)
+    """The resourceVersion of each ConfigMap whose routes it contains, by UID."""
 
 
-def build_config(hosts: Mapping[str, HostSettings], *, require_access: bool) -> GatewayConfig:
+def build_config(
+    hosts: Mapping[str, HostSettings], *, require_access: bool, has_seldon: bool = True
+) -> GatewayConfig:
     """Build the gateway configuration. Equal settings produce identical bytes."""
+    routes = build_routes(hosts, require_access=require_access, has_seldon=has_seldon)
     archive, versions = io.BytesIO(), set()
     with tarfile.open(fileobj=archive, mode="w") as tar:
-        for name, resources in _build_resources(hosts, require_access=require_access).items():
+        for name, resources in _build_resources(hosts, routes).items():
             text = json.dumps(resources, separators=(",", ":"))
             version = hashlib.sha256(text.encode()).hexdigest()[:16]
             versions.add(version)
@@ -58,15 +64,14 @@ def build_plain_listener() -> Json:
     return _build_listener((), (), {"route_config": build_plain_routes()})
 
 
-def _build_resources(
-    hosts: Mapping[str, HostSettings], *, require_access: bool
-) -> dict[str, list[Json]]:
+def _build_resources(hosts: Mapping[str, HostSettings], routes: Json) -> dict[str, list[Json]]:
     policies = {name: one.policy for name, one in hosts.items() if one.policy}
-    routes = build_routes(hosts, require_access=require_access)
+    upstreams = (one.upstreams for _, one in sorted(hosts.items()) if one.upstreams)
+    servers = [cluster for one in upstreams for cluster in build_upstream_clusters(one)]
     filters = access.build_filter_files(policies)
     return {
         **{f"filter-{name}": file["resources"] for name, file in filters.items()},
-        "clusters": build_jwks_clusters(policies),
+        "clusters": [*build_jwks_clusters(policies), *servers],
         "routes": [build_typed("envoy.config.route.v3.RouteConfiguration", **routes)],
         "listeners": [build_typed(LISTENER, **_build_enforcing_listener())],
     }
@@ -114,7 +119,6 @@ def _build_listener(first: Sequence[Json], last: Sequence[Json], options: Json) 
     manager = build_typed(
         f"{_FILTERS}.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix="users",
-        generate_request_id=False,
         server_header_transformation="PASS_THROUGH",
         # clients reconnect to a remaining Pod before a draining Pod exits
         common_http_protocol_options={"max_connection_duration": "15s"},
@@ -125,6 +129,7 @@ def _build_listener(first: Sequence[Json], last: Sequence[Json], options: Json) 
             *last,
             {"name": "envoy.filters.http.router", "typed_config": router},
         ],
+        **CLIENT_OPTIONS,
         **options,
     )
     inspector = build_typed(f"{_FILTERS}.listener.http_inspector.v3.HttpInspector")

@@ -1,22 +1,38 @@
 """Builds the cluster gateway's routes, with a virtual host for each deployment that needs one."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
+
+from sluice_core.types import Routes
 
 from sluice_operator.gateway.access import protect_route
 from sluice_operator.gateway.cluster_names import DOMAIN_HEADER, SERVER_API, list_domains
-from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.gateway.fallback import GATEWAY_HEADERS
 from sluice_operator.gateway.paths import REWRITE
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import PreviewSettings, build_route_config
-from sluice_operator.gateway.users import PIN_PREFIX, UserSplit, build_seldon_config, pin_first_try
+from sluice_operator.gateway.revision_routes import (
+    MIRROR_HEADER,
+    ROUTE_HEADER,
+    build_direct_response,
+)
+from sluice_operator.gateway.upstreams import Upstreams, build_upstream_host
+from sluice_operator.gateway.users import (
+    PIN_PREFIX,
+    UserSplit,
+    build_local_config,
+    build_seldon_config,
+    pin_first_try,
+)
 
 SELDON_CLUSTER = "seldon"
 ROUTE_TABLE = "models"
 BUFFER, BUFFER_API = "envoy.filters.http.buffer", "envoy.extensions.filters.http.buffer.v3"
 MAX_RETRY_BYTES = 1 << 20
+CANDIDATE_HEADER = "x-sluice-candidate"
+"""`REVISION=WEIGHT`. It tells a shared model server which revision must yield under overload."""
 # The cluster in helm/seldon/templates/_gateway.tpl composes these headers.
 _NO_SERVER_ANSWERED = {
     "x-sluice-answer": (
@@ -53,6 +69,18 @@ _HEALTH_CHECK = {
     "direct_response": {"status": HTTPStatus.OK, "body": {"inline_string": "ok"}},
 }
 """Cloud load balancers send no traffic to a Pod unless `/` returns 200."""
+_NO_MODEL: Json = {
+    "name": "~others",
+    "domains": ["*"],
+    "routes": [
+        build_direct_response(
+            {"prefix": "/"},
+            HTTPStatus.NOT_FOUND,
+            "no such model or path; send requests to /v2/models/NAME/infer, with the name of a"
+            " ModelDeployment in this namespace, and labels to the ledger",
+        )
+    ],
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +97,15 @@ class HostSettings:
     split: UserSplit | None = field(default=None, compare=False)
     """Not compared, because a new weight does not make the other settings pending."""
     preview: PreviewSettings | None = field(default=None, compare=False)
+    upstreams: Upstreams | None = field(default=None, compare=False)
+    """Set while the deployment has objects on the Kubernetes backend."""
+    is_direct: bool = field(default=False, compare=False)
+    """Whether requests go to `upstreams` instead of Seldon."""
+
+    @property
+    def traffic(self) -> tuple[object, ...]:
+        """The settings that change during a rollout."""
+        return self.split, self.preview, self.upstreams, self.is_direct
 
 
 def build_plain_routes() -> Json:
@@ -80,31 +117,51 @@ def build_plain_routes() -> Json:
     return {
         "name": ROUTE_TABLE,
         "request_headers_to_remove": list(GATEWAY_HEADERS),
-        "response_headers_to_remove": list(_NO_SERVER_ANSWERED),
         "virtual_hosts": [host | {"routes": [_HEALTH_CHECK, repository, *host["routes"]]}],
     }
 
 
-def build_routes(hosts: Mapping[str, HostSettings], *, require_access: bool) -> Json:
+def build_routes(
+    hosts: Mapping[str, HostSettings], *, require_access: bool, has_seldon: bool = True
+) -> Json:
     """Build routes by deployment. Other names pass through unless `require_access` is set."""
     built = []
     for name, one in sorted(hosts.items()):
-        host = _build_host(name, list_domains(name, has_entry=one.has_entry))
-        testers = build_route_config(one.preview, one.policy, for_seldon=True)
-        host["typed_per_filter_config"] = one.answers | build_seldon_config(one.split) | testers
-        if one.split:
-            host = _add_user_routes(host)
+        host = (_build_direct_host if one.is_direct else _build_seldon_host)(name, one)
+        if one.upstreams:  # Envoy reports a digest of this file
+            host["metadata"] = {"filter_metadata": {"sluice": {"serial": one.upstreams.serial}}}
         built.append(protect_route(host, name, one.policy))
     built.append(_build_refusal(SERVER_API, _SERVER_API_REFUSAL))
     unknown = _build_refusal(
         "*", "spec.access is required, and no deployment with this name has it"
     )
-    others = unknown if require_access else _build_host("", ["*"])
+    others = unknown if require_access else _build_host("", ["*"]) if has_seldon else _NO_MODEL
     return build_plain_routes() | {
         "vhost_header": DOMAIN_HEADER,
         "request_headers_to_remove": [DOMAIN_HEADER],
         "virtual_hosts": [*built, others | {"routes": [_HEALTH_CHECK, *others["routes"]]}],
     }
+
+
+def _build_direct_host(name: str, one: HostSettings) -> Json:
+    routes = one.upstreams.routes if one.upstreams else Routes()
+    split = one.split and replace(one.split, weight=routes.weights.get(one.split.candidate, 0))
+    filters = one.answers | build_local_config(split, ROUTE_HEADER)
+    filters |= build_route_config(one.preview, one.policy)
+    domains = list_domains(name, has_entry=one.has_entry)
+    return build_upstream_host(name, domains, routes, one.preview) | {
+        "typed_per_filter_config": filters
+    }
+
+
+def _build_seldon_host(name: str, one: HostSettings) -> Json:
+    host = _build_host(name, list_domains(name, has_entry=one.has_entry))
+    testers = build_route_config(one.preview, one.policy, for_seldon=True)
+    host["typed_per_filter_config"] = one.answers | build_seldon_config(one.split) | testers
+    if one.split is None:
+        return host
+    candidate = build_header(CANDIDATE_HEADER, f"{one.split.candidate}={one.split.weight}")
+    return _add_user_routes(host) | {"request_headers_to_add": [candidate]}
 
 
 def _build_host(deployment: str, domains: list[str]) -> Json:
@@ -127,6 +184,8 @@ def _build_host(deployment: str, domains: list[str]) -> Json:
         "name": deployment or "~others",
         "domains": domains,
         "retry_policy": _RETRY_POLICY,
+        "request_headers_to_remove": [CANDIDATE_HEADER, MIRROR_HEADER],
+        "response_headers_to_remove": list(_NO_SERVER_ANSWERED),
         "routes": [{"name": deployment, **route} for route in routes],
     }
 

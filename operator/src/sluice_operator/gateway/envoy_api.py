@@ -13,3 +13,16 @@ def build_typed(type_name: str, /, **fields: Any) -> Json:
 def build_header(name: str, value: str) -> Json:
     """Build a header that overwrites any of the same name. `%` starts a substitution."""
     return {"header": {"key": name, "value": value}, "append_action": "OVERWRITE_IF_EXISTS_OR_ADD"}
+
+
+CLIENT_OPTIONS: Json = {
+    "http_protocol_options": {"accept_http_10": True, "default_host_for_http_10": "sluice"},
+    "preserve_external_request_id": True,
+    "always_set_request_id_in_response": True,
+    "request_id_extension": {
+        "typed_config": build_typed(
+            "envoy.extensions.request_id.uuid.v3.UuidRequestIdConfig", pack_trace_reason=False
+        )
+    },
+}
+"""Connection manager options of every gateway. A request gets its ID before it is mirrored."""

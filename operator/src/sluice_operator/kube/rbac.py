@@ -3,8 +3,8 @@
 PERMISSIONS is the complete table. The roles in `manifests/` are generated from it, and the operator
 checks each entry at startup. Creation uses server-side apply, so it needs both `create` and
 `patch`. `tests/apiserver/test_operator_rights.py` compares the table with the requests that an
-operator makes. Namespaces with a gateway also need `build_gateway_rules`, and those with
-streams need `build_stream_rules`.
+operator makes. Namespaces with a gateway also need `build_gateway_rules`, those with streams
+`build_stream_rules`, and those with the Kubernetes backend `build_server_rules`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,8 +15,10 @@ from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
     AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
+    CONFIG_MAP,
     CRD,
     DEPLOYMENT,
+    DISRUPTION_BUDGET,
     EVENT,
     GATE_TEMPLATE,
     GOVERNANCE_POLICY,
@@ -34,6 +36,7 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
+    SERVICE,
     STATEFUL_SET,
     VIRTUAL_SERVICE,
     Kind,
@@ -44,6 +47,9 @@ ROLE_NAME = "sluice-operator"
 GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
 POD_TEMPLATE = Kind(group="", version="v1", kind="PodTemplate", plural="podtemplates")
 STREAM_TEMPLATE = "sluice-streams"
+SERVER_TEMPLATE = "sluice-model-server"
+SERVER_KINDS = (SERVICE, CONFIG_MAP, DEPLOYMENT, DISRUPTION_BUDGET)
+"""The kinds that only the Kubernetes backend writes."""
 
 
 WATCH = ("list", "watch")
@@ -131,6 +137,13 @@ def build_stream_rules() -> list[Plain]:
         )
     )
     return [templates | {"resourceNames": [STREAM_TEMPLATE]}, *others]
+
+
+def build_server_rules() -> list[Plain]:
+    """Return the rules for a namespace with the Kubernetes backend."""
+    written = (Permission(kind=kind, verbs=MANAGE) for kind in SERVER_KINDS)
+    watched = (Permission(kind=kind, verbs=WATCH) for kind in (POD_TEMPLATE, POD))
+    return list(build_rules((*written, *watched)))
 
 
 def _namespaces(permission: Permission, watched: tuple[str, ...], own: str) -> tuple[str, ...]:

@@ -17,6 +17,7 @@ from sluice_core.errors import ServingEngineError
 from sluice_core.types import DesiredTraffic, PreviewRoute, Routes, ServingStatus
 
 from sluice_operator.gateway.policy import UNDECLARED
+from sluice_operator.gateway.traffic import require_supported
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, require_free_port
@@ -27,7 +28,7 @@ from sluice_operator.local.model_servers import (
     resolve_path,
 )
 from sluice_operator.local.runtime import Runtime
-from sluice_operator.local.traffic_shift import TrafficShifter, require_supported
+from sluice_operator.local.traffic_shift import TrafficShifter
 from sluice_operator.rollout.model_interface import ModelInterface
 
 START_SECONDS = 20.0

@@ -9,7 +9,7 @@ from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.types import Routes
 
 from sluice_operator.gateway.fallback import format_cluster_name
-from sluice_operator.local.envoy_config import PREVIEW_ROUTE
+from sluice_operator.gateway.revision_routes import PREVIEW_ROUTE
 from sluice_operator.local.free_ports import LOOPBACK
 
 PREFIX = "/v2/models/"

@@ -7,7 +7,6 @@ address and the file paths.
 Source: https://www.envoyproxy.io/docs/envoy/v1.40.0/api-v3/api for every field.
 """
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -18,26 +17,23 @@ from sluice_core.api.outputs import Outputs
 from sluice_core.types import Routes
 
 from sluice_operator.gateway import access, fallback, preview, users
-from sluice_operator.gateway.envoy_api import Json, build_header
-from sluice_operator.gateway.paths import KSERVE_PATH, REWRITE
+from sluice_operator.gateway.envoy_api import CLIENT_OPTIONS, Json
+from sluice_operator.gateway.paths import KSERVE_PATH
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import PreviewSettings
+from sluice_operator.gateway.revision_routes import (
+    REQUEST_TIMEOUT,
+    ROUTE_HEADER,
+    build_cluster,
+    build_direct_response,
+    build_revision_clusters,
+    build_revision_routes,
+)
 
 LOOPBACK = "127.0.0.1"
-ROUTE_HEADER = "x-sluice-route"
-"""Names the revision that responded. A client can send it back to reach that revision again."""
-MIRROR_HEADER = "x-sluice-mirror"
-"""Marks mirrored requests, so that a revision can detect that no user sees its response."""
 ROUTE_TABLE = "sluice"
 LABEL_CLUSTER = "sluice_labels"
 """No revision can have this name, because it is not a DNS label."""
-PREVIEW_ROUTE = "preview"
-"""The name of the routes for testers."""
-REQUEST_TIMEOUT = "15s"
-CONNECT_TIMEOUT = "1s"
-UPSTREAM_IDLE = "2s"
-"""Shorter than the model servers' idle timeout of 5 seconds, because reusing a connection that the
-server is closing loses a request."""
 STATS_FLUSH = "1s"
 """The maximum age of the histograms that latency gates read. Envoy's default is 5 seconds."""
 MAX_CONNECTIONS = 100_000
@@ -56,7 +52,6 @@ UNKNOWN_PATH = (
 )
 _WATCHDOG = {"miss_timeout": "10s", "megamiss_timeout": "20s"}
 """By default, each thread wakes ten times per second, for counters that nothing reads."""
-_REMOVED = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +103,11 @@ class EnvoyLayout:
 
 def build_bootstrap(layout: EnvoyLayout) -> Json:
     """Build the configuration that Envoy starts with."""
-    clusters = [_cluster(LABEL_CLUSTER, layout.label_port)] if layout.label_port else []
+    clusters = (
+        [build_cluster(LABEL_CLUSTER, LOOPBACK, layout.label_port, MAX_CONNECTIONS)]
+        if layout.label_port
+        else []
+    )
     return {
         "node": {"id": "sluice", "cluster": "sluice"},
         "admin": {
@@ -127,9 +126,9 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
 def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Json:
     """Build two clusters for each revision: one that gates count, and one that they do not."""
     clusters = (
-        {"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", **_cluster(name, port)}
+        cluster
         for revision, port in sorted(ports.items())
-        for name in (revision, fallback.format_cluster_name(revision))
+        for cluster in build_revision_clusters(revision, LOOPBACK, port, MAX_CONNECTIONS)
     )
     return _resources([*clusters, *others])
 
@@ -149,15 +148,12 @@ def build_routes(
         (protected if policy and not policy.anonymous else unprotected).extend(
             _add_filters(rule, name, settings[name]) if settings else rule
             for match in _match_deployment(name)
-            for rule in (
-                *_preview_routes(match, testers),
-                *_deployment_routes(name, match, deployments[name]),
-            )
+            for rule in build_revision_routes(name, match, deployments[name], testers)
         )
     any_model = {"safe_regex": {"regex": f"/v2/models/.+|{KSERVE_PATH}"}}
     unknown = (
-        _direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
-        _direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
+        build_direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
+        build_direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
     )
     labels = [_label_route(path) for path in ("/v1/labels", "/v1/events")] if has_labels else []
     rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
@@ -219,100 +215,6 @@ def _add_filters(rule: Json, deployment: str, settings: GatewaySettings) -> Json
     )
 
 
-def _deployment_routes(deployment: str, match: Json, wanted: Routes) -> list[Json]:
-    """Return sticky routes for the revisions that have a weight, then the weighted route."""
-    if not wanted.weights:
-        said = f"no model server of {deployment} is ready yet; try again soon"
-        return [_direct_response(match, HTTPStatus.SERVICE_UNAVAILABLE, said)]
-    sticky = [_sticky_route(match, name, wanted) for name in sorted(wanted.weights)]
-    return [rule | _REMOVED for rule in (*sticky, _weighted_route(match, wanted))]
-
-
-def _preview_routes(match: Json, testers: PreviewSettings | None) -> list[Json]:
-    """Return the route for testers, if any. No gate reads the counters of its cluster."""
-    if testers is None:
-        return []
-    cluster = fallback.format_cluster_name(testers.candidate)
-    rule = {
-        "name": PREVIEW_ROUTE,
-        "match": {**match, "dynamic_metadata": [preview.IS_TESTER]},
-        "route": {"cluster": cluster, **_route_options(Routes())},
-        "response_headers_to_add": [_revision_header(testers.candidate)],
-    }
-    return [rule | _REMOVED]
-
-
-def _sticky_route(match: Json, revision: str, wanted: Routes) -> Json:
-    header = {"name": ROUTE_HEADER, "string_match": {"exact": revision}}
-    return {
-        "match": {**match, "headers": [header]},
-        "route": {"cluster": revision, **_route_options(wanted)},
-        "response_headers_to_add": [_revision_header(revision)],
-    }
-
-
-def _weighted_route(match: Json, wanted: Routes) -> Json:
-    shares = [
-        {"name": name, "weight": weight, "response_headers_to_add": [_revision_header(name)]}
-        for name, weight in sorted(wanted.weights.items())
-    ]
-    return {
-        "match": match,
-        "route": {"weighted_clusters": {"clusters": shares}, **_route_options(wanted)},
-    }
-
-
-def _route_options(wanted: Routes) -> Json:
-    """Return route options without retries, which would hide the errors that gates measure."""
-    copies = [_mirror_policy(name, percent) for name, percent in sorted(wanted.mirror.items())]
-    return {"timeout": REQUEST_TIMEOUT, "request_mirror_policies": copies, **REWRITE}
-
-
-def _mirror_policy(revision: str, percent: int) -> Json:
-    return {
-        "cluster": revision,
-        "runtime_fraction": {"default_value": {"numerator": percent, "denominator": "HUNDRED"}},
-        "request_headers_mutations": [{"append": build_header(MIRROR_HEADER, "1")}],
-    }
-
-
-def _direct_response(match: Json, status: HTTPStatus, said: str) -> Json:
-    """Build a direct response from Envoy, in the error format of the model servers."""
-    headers = [build_header("content-type", "application/json")]
-    if status == HTTPStatus.SERVICE_UNAVAILABLE:
-        headers.append(build_header("retry-after", "1"))
-    body = {"inline_string": json.dumps({"error": said})}
-    return {
-        "match": match,
-        "direct_response": {"status": int(status), "body": body},
-        "response_headers_to_add": headers,
-    }
-
-
-def _revision_header(revision: str) -> Json:
-    return build_header(ROUTE_HEADER, revision)
-
-
-def _cluster(name: str, port: int) -> Json:
-    endpoint = {"endpoint": {"address": _address(port)}}
-    limits = ("max_connections", "max_pending_requests", "max_requests")
-    http = {
-        "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
-        "common_http_protocol_options": {"idle_timeout": UPSTREAM_IDLE},
-        "explicit_http_config": {"http_protocol_options": {}},
-    }
-    return {
-        "name": name,
-        "type": "STATIC",
-        "connect_timeout": CONNECT_TIMEOUT,
-        "circuit_breakers": {"thresholds": [dict.fromkeys(limits, MAX_CONNECTIONS)]},
-        "typed_extension_protocol_options": {
-            "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": http
-        },
-        "load_assignment": {"cluster_name": name, "endpoints": [{"lb_endpoints": [endpoint]}]},
-    }
-
-
 def _listener(layout: EnvoyLayout) -> Json:
     """Build the listener. Port reuse is off, or two Envoys would split the requests."""
     chain = {"filters": [{"name": "http", "typed_config": _http(layout)}]}
@@ -336,11 +238,7 @@ def _connection_limit() -> Json:
 
 
 def _http(layout: EnvoyLayout) -> Json:
-    """Build the connection manager. It keeps or generates the request IDs that join labels."""
-    ids = {
-        "@type": "type.googleapis.com/envoy.extensions.request_id.uuid.v3.UuidRequestIdConfig",
-        "pack_trace_reason": False,
-    }
+    """Build the connection manager."""
     router = {"@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"}
     checks = access.build_http_filters(
         lambda name: _watch_file(layout.locate_filter(name)), disabled=True
@@ -349,10 +247,7 @@ def _http(layout: EnvoyLayout) -> Json:
     return {
         "@type": f"type.googleapis.com/{manager}",
         "stat_prefix": ROUTE_TABLE,
-        "http_protocol_options": {"accept_http_10": True, "default_host_for_http_10": ROUTE_TABLE},
-        "preserve_external_request_id": True,
-        "always_set_request_id_in_response": True,
-        "request_id_extension": {"typed_config": ids},
+        **CLIENT_OPTIONS,
         "rds": {"route_config_name": ROUTE_TABLE, "config_source": _watch_file(layout.routes)},
         "http_filters": [
             *checks,

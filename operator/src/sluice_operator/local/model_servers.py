@@ -25,7 +25,7 @@ from sluice_package.profile import Profile
 from sluice_package.segments import SegmentColumn, Segments
 from sluice_package.views import PackagedViews, build_request_contract
 
-from sluice_operator.local.envoy_config import MIRROR_HEADER
+from sluice_operator.gateway.revision_routes import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
 from sluice_operator.local.runtime import ModelServerPorts, ModelServerSpec, Runtime
 from sluice_operator.local.smoke_test import build_smoke_requests

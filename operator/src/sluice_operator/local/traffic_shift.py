@@ -7,25 +7,28 @@ traffic waits only for the router.
 
 import contextlib
 import itertools
-import re
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from sluice_core.errors import ServingEngineError, UnsupportedRoutingError
+from sluice_core.errors import ServingEngineError
 from sluice_core.types import DesiredTraffic, Revision, Routes
 
 from sluice_operator.gateway.fallback import list_revisions
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import find_preview
+from sluice_operator.gateway.traffic import (
+    interim_routes,
+    is_routed,
+    revisions_gaining_traffic,
+    revisions_not_ready,
+)
 from sluice_operator.gateway.users import find_split
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import GatewaySettings
 from sluice_operator.local.model_servers import ModelServers, RunningServer, seconds_since
 
-NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
-WHOLE_PERCENT = 100
 DRAIN_SECONDS = 0.5
 MAX_DRAIN_SECONDS = 20.0
 """Longer than any request may take."""
@@ -43,56 +46,6 @@ class DrainingRevision:
     """The time since Envoy first reported no route to the revision, or 0 if it has not yet."""
 
 
-def require_supported(name: str, routing: DesiredTraffic) -> None:
-    """Verify that this engine supports a routing.
-
-    Raises:
-        UnsupportedRoutingError: The routing is not supported. The message names the field.
-    """
-    for what in (name, *(revision.name for revision in routing.revisions)):
-        if not NAME.fullmatch(what):
-            raise UnsupportedRoutingError(
-                f"name {what!r}: not a DNS label; use lower-case letters, digits and hyphens",
-                code="InvalidName",
-            )
-    for field, percent in (("weight", routing.weight), ("mirror", routing.mirror)):
-        if not 0 <= percent <= WHOLE_PERCENT:
-            raise UnsupportedRoutingError(
-                f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
-            )
-
-
-def revisions_gaining_traffic(wanted: Routes, present: Routes) -> frozenset[str]:
-    """Return the revisions that will get traffic and currently have none."""
-    return _routed_revisions(wanted) - _routed_revisions(present)
-
-
-def revisions_not_ready(
-    routing: DesiredTraffic, present: Routes, able: Collection[str]
-) -> tuple[str, ...]:
-    """Return the revisions that would gain traffic but are not ready.
-
-    A stable revision that regains its own traffic is never included. See
-    `DesiredTraffic.restores_stable`.
-    """
-    wanted = routing.routes
-    gaining = {r for r, share in wanted.weights.items() if share > present.weights.get(r, 0)}
-    gaining |= {r for r, share in wanted.mirror.items() if share > present.mirror.get(r, 0)}
-    if routing.stable is not None and routing.restores_stable(present):
-        gaining.discard(routing.stable.name)
-    return tuple(sorted(gaining - set(able)))
-
-
-def interim_routes(routing: DesiredTraffic, present: Routes, able: Collection[str]) -> Routes:
-    """Return the routes to use while the desired ones are blocked: current, or stable only.
-
-    If no revision has traffic, as after a restart, users must not wait for the candidate.
-    """
-    if present.weights or routing.stable is None or routing.stable.name not in able:
-        return present
-    return Routes(weights={routing.stable.name: WHOLE_PERCENT})
-
-
 def desired_revisions(wanted: Mapping[str, DesiredTraffic]) -> dict[str, tuple[str, Revision]]:
     """Map the name of every revision that must run to its deployment and the revision."""
     return {
@@ -102,20 +55,11 @@ def desired_revisions(wanted: Mapping[str, DesiredTraffic]) -> dict[str, tuple[s
     }
 
 
-def is_routed(revision: str, tables: Collection[Routes]) -> bool:
-    """Return whether any table routes to a revision, including by mirror or sticky rule."""
-    return any(revision in _routed_revisions(routes) for routes in tables)
-
-
 def can_stop(departure: DrainingRevision) -> bool:
     """Return whether a revision can be stopped without failing a request."""
     if departure.routed or departure.unrouted_seconds < DRAIN_SECONDS:
         return False
     return departure.active == 0 or departure.unrouted_seconds > MAX_DRAIN_SECONDS
-
-
-def _routed_revisions(routes: Routes) -> frozenset[str]:
-    return frozenset(routes.weights) | frozenset(routes.mirror)
 
 
 class TrafficShifter:

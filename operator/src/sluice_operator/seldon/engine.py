@@ -10,8 +10,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Protocol
 
-from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
-from sluice_kube.errors import ConflictError, SluiceError, UnavailableError
+from sluice_core.types import DesiredTraffic, Routes, ServingStatus
+from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
     AUTOSCALER,
@@ -22,34 +22,33 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
-from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.autoscaler import find_limit, read_deployment
-from sluice_operator.seldon.errors import RouterError
-from sluice_operator.seldon.object_writer import ObjectWriter
-from sluice_operator.seldon.objects import (
+from sluice_operator.backend.autoscaler import find_limit, read_deployment
+from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.model_uri import Resolve, resolve_uris
+from sluice_operator.backend.object_writer import (
+    ObjectWriter,
+    find_present,
+    raise_worst,
+    reject_stale_epoch,
+    run_all,
+)
+from sluice_operator.backend.objects import (
     DesiredObject,
     epoch_of,
+    is_model_server,
     is_ours,
     patched_object,
     read_owner_uid,
 )
-from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness, ScalingLimit
-from sluice_operator.seldon.prune import (
-    Removal,
-    removals_on_delete,
-    unused_autoscalers,
-    unused_objects,
-)
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness, ScalingLimit
+from sluice_operator.backend.removal import Removal
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.seldon.prune import removals_on_delete, unused_autoscalers, unused_objects
 from sluice_operator.seldon.version import SeldonVersion
 
 FAILURE_GRACE = timedelta(seconds=30)
 """How long a failure is ignored, because Seldon may recover from it automatically."""
-Resolve = Callable[[Revision], str]
-"""Returns the URI that Seldon can fetch a model from.
-
-May raise `ModelUnknownError` or `StorageUnknownError`.
-"""
 
 
 class RouterReport(Protocol):
@@ -80,7 +79,7 @@ class SeldonClients:
 
 
 class SeldonEngine:
-    """A `ServingEngine` for one deployment."""
+    """A `Backend` for one deployment."""
 
     def __init__(
         self, target: DeploymentTarget, version: SeldonVersion, ports: SeldonClients
@@ -126,21 +125,22 @@ class SeldonEngine:
         """
         objects = self._objects()
         self._told, self._has_written = routing, False
-        self._reject_stale_epoch(routing, objects)
+        reject_stale_epoch(self._target, self._version.traffic, self._epoch(objects), routing.epoch)
         observed, self._observed_routes = self._observed_routes, None
         is_urgent = self._version.has_remote_router and self._withdraws_candidate(routing, objects)
         seen = self._observe_objects(objects, observed if is_urgent else self._routes()[0])
         if routing.stable is None:
-            _raise_worst(self._remove_all(removals_on_delete(name, objects, seen)))
+            raise_worst(self._remove_all(removals_on_delete(name, objects, seen)))
             return
-        seen, trouble = self._resolve_uris(routing, seen)
+        uris, trouble = resolve_uris(routing, seen.uris, self._ports.resolve)
+        seen = replace(seen, uris=uris)
         wanted = self._version.render(self._target, routing, seen, objects)
         trouble += self._write_all(wanted, objects)
         kept = {name, *(revision.name for revision in routing.revisions)}
         trouble += self._remove_all(unused_objects(kept, objects, seen, self._ports.clock()))
         scaled = kept if self._target.autoscaling else ()
         trouble += self._remove_all(unused_autoscalers(scaled, objects))
-        _raise_worst(trouble)
+        raise_worst(trouble)
 
     def pending_work(self, routing: DesiredTraffic) -> str:
         """Describe what the engine is still waiting for, or return "" if nothing is pending."""
@@ -162,13 +162,18 @@ class SeldonEngine:
         """Return the URI from which Seldon loads each revision's package."""
         return self._version.uris(self._target, self._objects())
 
+    @property
+    def has_objects(self) -> bool:
+        """See `Backend.has_objects`."""
+        return any(self._objects().values())
+
     def _pending_writes(self, routing: DesiredTraffic, objects: Objects) -> list[str]:
         seen = self._observe_objects(objects, self._routes()[0])
         try:
             drawn = self._version.render(self._target, routing, seen, objects)
         except SluiceError as error:
             return [str(error)]
-        present = [(desired, _find_present(desired, objects)) for desired in drawn]
+        present = [(desired, find_present(desired, objects)) for desired in drawn]
         unknown = [one.name for one in routing.revisions if one.name not in seen.uris]
         return [f"waiting for {name} to be created" for name in unknown] + [
             f"waiting for {desired.kind.kind} {desired.name} to be written"
@@ -190,7 +195,7 @@ class SeldonEngine:
             kind: tuple(
                 body
                 for body in owned(kind, target.namespace, target.deployment)
-                if is_ours(body, target.deployment)
+                if is_ours(body, target.deployment) and not is_model_server(body)
             )
             for kind in self._version.kinds
         }
@@ -225,7 +230,7 @@ class SeldonEngine:
         """Yield the deployment's autoscalers, whether Sluice or Seldon Core 1 created them."""
         key = self._target.namespace, self._target.deployment
         for body in self._ports.store.all(AUTOSCALER):
-            if (namespace_of(body), read_deployment(body)) == key:
+            if (namespace_of(body), read_deployment(body)) == key and not is_model_server(body):
                 yield body
 
     def _stateful_sets(self) -> tuple[Object, ...]:
@@ -263,41 +268,6 @@ class SeldonEngine:
         except RouterError as error:
             return None, str(error)
 
-    def _resolve_uris(
-        self, routing: DesiredTraffic, seen: ObservedObjects
-    ) -> tuple[ObservedObjects, list[SluiceError]]:
-        """Return `seen` with the URIs of new revisions, and any lookup errors.
-
-        A standby is resolved only between rollouts, so that no rollback waits for the registry.
-        """
-        uris, trouble = dict(seen.uris), []
-        if routing.candidate or routing.previous:
-            routing = replace(routing, standby=None)
-        for revision in routing.revisions:
-            if revision.name in uris:
-                continue
-            try:
-                uris[revision.name] = self._ports.resolve(revision)
-            except SluiceError as error:
-                error.revision = revision.name
-                trouble.append(error)
-        return replace(seen, uris=uris), trouble
-
-    def _reject_stale_epoch(self, routing: DesiredTraffic, objects: Objects) -> None:
-        """Prevent an operator that has unknowingly lost the lease from restoring old routing.
-
-        Raises:
-            ConflictError: The traffic object was written for a newer routing.
-        """
-        newest = self._epoch(objects)
-        if newest > routing.epoch:
-            raise ConflictError(
-                f"{self._target.deployment}: ignored an outdated traffic update (epoch"
-                f" {routing.epoch}, but the {self._version.traffic.kind} has {newest}); another"
-                " operator replica wrote a newer one",
-                code="StaleTrafficUpdate",
-            )
-
     def _epoch(self, objects: Objects) -> int:
         """Return the traffic object's epoch, ignoring one from an earlier owner of the name."""
         uid, held = self._target.owner_uid, self._traffic_object(objects)
@@ -316,7 +286,7 @@ class SeldonEngine:
         others = [desired for desired in wanted if desired.kind != kind]
         traffic = [desired for desired in wanted if desired.kind == kind]
         ordered = [*traffic, *others] if objects[kind] else [*others, *traffic]
-        return _run_all([partial(self._write, one, _find_present(one, objects)) for one in ordered])
+        return run_all([partial(self._write, one, find_present(one, objects)) for one in ordered])
 
     def _write(self, desired: DesiredObject, present: Object | None) -> None:
         divides = desired.kind == self._version.traffic
@@ -342,7 +312,7 @@ class SeldonEngine:
 
     def _remove_all(self, leaving: tuple[Removal, ...]) -> list[SluiceError]:
         now = self._ports.clock()
-        return _run_all([partial(self._remove, one, now) for one in leaving])
+        return run_all([partial(self._remove, one, now) for one in leaving])
 
     def _remove(self, removal: Removal, now: datetime) -> None:
         self._writer.remove(removal, now)
@@ -364,31 +334,3 @@ def _ignore_recent_failures(found: Readiness, now: datetime) -> Readiness:
     }
     lasting = {name: why for name, why in found.failed.items() if name not in young}
     return replace(found, failed=lasting, waiting={**found.waiting, **young})
-
-
-def _find_present(desired: DesiredObject, objects: Objects) -> Object | None:
-    """Return the cached copy that the desired object was rendered from."""
-    return next((body for body in objects[desired.kind] if name_of(body) == desired.name), None)
-
-
-def _run_all(tries: list[Callable[[], None]]) -> list[SluiceError]:
-    trouble = []
-    for attempt in tries:
-        try:
-            attempt()
-        except SluiceError as error:
-            trouble.append(error)
-    return trouble
-
-
-def _raise_worst(trouble: list[SluiceError]) -> None:
-    """Raise the worst error: an unconfirmed write, then other errors, then a conflict."""
-    if trouble:
-        raise min(trouble, key=_severity)
-
-
-def _severity(error: SluiceError) -> int:
-    """Rank an error. A write without a response is first, because it may still take effect."""
-    if isinstance(error, UnavailableError):
-        return 0
-    return 2 if isinstance(error, ConflictError) else 1

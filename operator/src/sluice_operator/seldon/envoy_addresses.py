@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from sluice_operator.seldon.errors import RouterError
+from sluice_operator.backend.errors import RouterError
 
 LOOKUP_SECONDS = 3.0
 """How long to wait for the first result, and before repeating a lookup that has not returned."""

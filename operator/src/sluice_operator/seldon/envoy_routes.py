@@ -13,10 +13,10 @@ from dataclasses import dataclass
 import httpx
 from sluice_core.types import Routes
 
+from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.seldon.envoy_addresses import EnvoyAddresses
-from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.route_table import RouteTable, merge_tables
-from sluice_operator.seldon.target import DeploymentTarget
 
 RESOURCE = "dynamic_route_configs"
 TIMEOUT_SECONDS = 3.0

@@ -9,9 +9,9 @@ from typing import Any
 from sluice_core.types import Routes
 from sluice_kube.resources import VIRTUAL_SERVICE, Object
 
+from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.errors import RouterError
-from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import to_percents
 from sluice_operator.seldon.v1_workloads import service_name
 

@@ -1,15 +1,11 @@
 """Decides which objects to delete, and when. No I/O.
 
-A Model is deleted once neither the requested nor the reported routes name it. It is marked first
-and deleted shortly afterwards. This lets in-flight requests finish, and an operator that lost the
-lease in between finds that the object has changed.
+A Model is deleted once neither the requested nor the reported routes name it.
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 
-from sluice_base.times import parse_timestamp
 from sluice_kube.resources import (
     AUTOSCALER,
     SELDON_EXPERIMENT,
@@ -20,21 +16,11 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.seldon.objects import UNUSED_ANNOTATION, annotation, is_terminating
-from sluice_operator.seldon.observed import Objects, ObservedObjects
+from sluice_operator.backend.objects import is_terminating
+from sluice_operator.backend.observed import Objects, ObservedObjects
+from sluice_operator.backend.removal import Removal, plan_removal
 
-DRAIN_TIME = timedelta(seconds=5)
-"""The delay between the removal of a Model's last route and its deletion."""
 SERVER_FINALIZER = "seldon.server.finalizer"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Removal:
-    """An unused object: deleted now if `marked` is set, and marked otherwise."""
-
-    kind: Kind
-    body: Object
-    marked: bool
 
 
 def unused_objects(
@@ -51,7 +37,9 @@ def unused_objects(
         if name_of(body) not in kept
     )
     steps = (
-        _next_step(kind, body, now) for kind, body in unused if _can_delete(kind, body, objects)
+        _delete_now(kind, body) if is_terminating(body) else plan_removal(kind, body, now)
+        for kind, body in unused
+        if _can_delete(kind, body, objects)
     )
     return tuple(step for step in steps if step is not None)
 
@@ -73,7 +61,11 @@ def removals_on_delete(entry: str, objects: Objects, seen: ObservedObjects) -> t
         for body in objects[kind]
         if _can_delete(kind, body, objects) and _has_no_route(kind, body, entry, objects, seen)
     ]
-    return tuple(Removal(kind=kind, body=body, marked=True) for kind, body in going)
+    return tuple(_delete_now(kind, body) for kind, body in going)
+
+
+def _delete_now(kind: Kind, body: Object) -> Removal:
+    return Removal(kind=kind, body=body, marked=True, finalizer=SERVER_FINALIZER)
 
 
 def _has_no_route(
@@ -103,15 +95,6 @@ def _is_held(server: Object) -> bool:
     """
     has_finalizer = SERVER_FINALIZER in (server["metadata"].get("finalizers") or ())
     return has_finalizer and bool((server.get("status") or {}).get("loadedModels"))
-
-
-def _next_step(kind: Kind, body: Object, now: datetime) -> Removal | None:
-    if is_terminating(body):
-        return Removal(kind=kind, body=body, marked=True)
-    since = parse_timestamp(annotation(body, UNUSED_ANNOTATION))
-    if since is None or since > now:  # or the clock was set back
-        return Removal(kind=kind, body=body, marked=False)
-    return Removal(kind=kind, body=body, marked=True) if now - since >= DRAIN_TIME else None
 
 
 def _routed(seen: ObservedObjects) -> set[str]:

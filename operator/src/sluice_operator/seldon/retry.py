@@ -12,30 +12,7 @@ variable.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from sluice_core.types import DesiredTraffic, Revision
-
-from sluice_operator.seldon.observed import ObservedObjects
-
-TRIED_ANNOTATION = "sluice.dev/tried"
-"""When a model that failed to load was retried."""
 Parameter = Mapping[str, Any]
-
-
-def retry_annotation(
-    routing: DesiredTraffic, revision: Revision, name: str, seen: ObservedObjects, held: str
-) -> str:
-    """Return the retry annotation: a new time to reload the model, or else the current value.
-
-    Args:
-        routing: The desired routing.
-        revision: The revision whose package is requested.
-        name: The Model or predictor that serves it, as named in `seen.failed_now`.
-        seen: The state observed in this pass.
-        held: The current value of the annotation.
-    """
-    if routing.preparing_since is None or revision != (routing.candidate or routing.stable):
-        return held
-    return routing.preparing_since.isoformat() if name in seen.failed_now else held
 
 
 def order_parameters(

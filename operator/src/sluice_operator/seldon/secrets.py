@@ -1,15 +1,11 @@
-"""Chooses the Secret of each revision, and explains missing or mismatched Secrets. No I/O."""
+"""Explains missing or mismatched Secrets. No I/O."""
 
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object, name_of
-
-from sluice_operator.seldon.observed import ObservedObjects
-from sluice_operator.seldon.target import DeploymentTarget
 
 WRONG_REMOTE = re.compile(r"does not match secret|for rclone name match")
 """Matches Seldon 2's error for a URI that does not start with its Secret's rclone remote."""
@@ -17,25 +13,6 @@ WRONG_REMOTE = re.compile(r"does not match secret|for rclone name match")
 
 POD_LABEL = "seldon-server-name"
 """Label of a Server's Pods."""
-
-
-def choose_secret(
-    target: DeploymentTarget,
-    routing: DesiredTraffic,
-    revision: Revision,
-    seen: ObservedObjects,
-    held: str | None,
-) -> str:
-    """Return the revision's Secret name, or "". `held` is its current one, or None if it is new.
-
-    The Secret in the spec belongs to the spec's model. A stable revision with another URI keeps its
-    own Secret, or it could not be fetched again. During a rollout, a ready revision keeps its
-    Secret because a change restarts its server. One that is not ready may need the new Secret.
-    """
-    at_rest = routing.candidate is None and routing.previous is None
-    meant = revision.uri == target.secret_for
-    free = meant and (at_rest or revision.name not in seen.ready)
-    return target.secret_name if held is None or free else held
 
 
 def describe_misfit(model: Plain, reason: str) -> str:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from sluice_kube.resources import DEPLOYMENT_LABEL, Object, name_of, namespace_of
 
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.target import DeploymentTarget
 
 SERVER_CONFIG = "mlserver"
 """The ServerConfig of the Servers that Sluice creates."""

@@ -13,7 +13,7 @@ from datetime import datetime
 from sluice_base.times import parse_timestamp
 from sluice_kube.resources import Object, name_of
 
-from sluice_operator.seldon.observed import ObservedObjects
+from sluice_operator.backend.observed import ObservedObjects
 from sluice_operator.seldon.server_capacity import count_pods, find_unready_condition
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
 
-from sluice_operator.seldon.observed import ObservedObjects
+from sluice_operator.backend.observed import ObservedObjects
 
 WHOLE = 100
 NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")

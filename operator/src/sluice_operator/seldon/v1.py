@@ -18,11 +18,16 @@ from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
 from sluice_kube.resources import SELDON_DEPLOYMENT, VIRTUAL_SERVICE, Object, name_of
 
-from sluice_operator.seldon.objects import DesiredObject, annotation, is_terminating
-from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.retry import TRIED_ANNOTATION, order_parameters, retry_annotation
-from sluice_operator.seldon.secrets import choose_secret
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.objects import (
+    TRIED_ANNOTATION,
+    DesiredObject,
+    annotation,
+    is_terminating,
+)
+from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
+from sluice_operator.backend.revision_settings import choose_secret, retry_annotation
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.seldon.retry import order_parameters
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.seldon.v1_autoscaling import describe_ramp_up, render_hpa_spec
 from sluice_operator.seldon.v1_pods import ANNOTATIONS, render_pod_spec

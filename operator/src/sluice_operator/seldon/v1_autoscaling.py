@@ -6,8 +6,8 @@ from typing import Any
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
-from sluice_operator.seldon.autoscaler import render_metric
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.autoscaler import render_metric
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.seldon.v1_workloads import Predictor, read_replicas
 
 

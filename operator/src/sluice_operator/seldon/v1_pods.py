@@ -5,7 +5,7 @@ from typing import Any
 
 from sluice_kube.interface import Plain
 
-from sluice_operator.seldon.target import DeploymentTarget, LedgerToken
+from sluice_operator.backend.target import DeploymentTarget, LedgerToken
 from sluice_operator.seldon.v1_workloads import CONTAINER
 
 Item = Mapping[str, Any]

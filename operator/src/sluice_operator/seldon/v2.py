@@ -22,19 +22,21 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.seldon.errors import NameTakenError
-from sluice_operator.seldon.objects import (
+from sluice_operator.backend.errors import NameTakenError
+from sluice_operator.backend.objects import (
     REVISION_ANNOTATION,
     STORAGE_ANNOTATION,
+    TRIED_ANNOTATION,
     DesiredObject,
     Template,
     annotation,
     epoch_of,
     is_terminating,
 )
-from sluice_operator.seldon.observed import Objects, ObservedObjects
-from sluice_operator.seldon.retry import TRIED_ANNOTATION, order_parameters, retry_annotation
-from sluice_operator.seldon.secrets import choose_secret
+from sluice_operator.backend.observed import Objects, ObservedObjects
+from sluice_operator.backend.revision_settings import choose_secret, retry_annotation
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.seldon.retry import order_parameters
 from sluice_operator.seldon.server_capacity import (
     find_capacity,
     is_exclusive,
@@ -42,7 +44,6 @@ from sluice_operator.seldon.server_capacity import (
     lacks_pods,
 )
 from sluice_operator.seldon.server_health import can_load
-from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.seldon.v2_autoscaling import (
     ServerSize,

@@ -8,20 +8,14 @@ Source: validateAndParseSelector in Kubernetes' pkg/controller/podautoscaler/hor
 """
 
 from dataclasses import dataclass
-from math import ceil
 
 from sluice_core.api.autoscaling import Autoscaling
 from sluice_kube.interface import Plain
 from sluice_kube.resources import SELDON_SERVER, Object, name_of
 
-from sluice_operator.seldon.autoscaler import render_metric
-from sluice_operator.seldon.observed import ObservedObjects
+from sluice_operator.backend.autoscaler import render_behavior, render_metric
+from sluice_operator.backend.observed import ObservedObjects
 from sluice_operator.seldon.server_capacity import count_pods, keeps_routes, lacks_pods
-
-SCALE_UP = {"type": "Percent", "value": 100, "periodSeconds": 60}
-"""At most double the Pods per minute, because a backlog overstates how many are needed."""
-SCALE_DOWN = {"type": "Pods", "value": 1, "periodSeconds": 15}
-DEFAULT_DELAY_SECONDS = 300
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,16 +73,12 @@ def render_autoscaler(
     deployment: str, server: str, scaling: Autoscaling, size: ServerSize
 ) -> Plain:
     """Return the spec of a Server's HorizontalPodAutoscaler."""
-    needed, delay = size.count_needed_pods(scaling.max_replicas), scaling.scale_down_delay
-    window = DEFAULT_DELAY_SECONDS if delay is None else ceil(delay.total_seconds())
+    needed = size.count_needed_pods(scaling.max_replicas)
     kind = {"apiVersion": SELDON_SERVER.api_version, "kind": SELDON_SERVER.kind}
     return {
         "scaleTargetRef": {**kind, "name": server},
         "minReplicas": max(scaling.min_replicas + size.spare, needed),
         "maxReplicas": max(scaling.max_replicas + size.spare, needed),
         "metrics": [render_metric(deployment, size.spare)],
-        "behavior": {
-            "scaleUp": {"policies": [SCALE_UP]},
-            "scaleDown": {"policies": [SCALE_DOWN], "stabilizationWindowSeconds": window},
-        },
+        "behavior": render_behavior(scaling),
     }

@@ -15,14 +15,15 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.seldon.objects import (
+from sluice_operator.backend.objects import (
     STORAGE_ANNOTATION,
+    TRIED_ANNOTATION,
     UNUSED_ANNOTATION,
     annotation,
     is_terminating,
 )
-from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.retry import TRIED_ANNOTATION
+from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.seldon.secrets import describe_misfit, describe_wait
 from sluice_operator.seldon.server_capacity import (
     describe_limit,
@@ -30,7 +31,6 @@ from sluice_operator.seldon.server_capacity import (
     find_fitting_servers,
 )
 from sluice_operator.seldon.server_health import find_outage
-from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.v2_autoscaling import measure_server
 
 READY_CONDITION = "ModelReady"

@@ -3,23 +3,22 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.api.backends import BackendType
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import Kind, Object
 
+from sluice_operator.backend.object_writer import Product
+from sluice_operator.backend.objects import DesiredObject
+from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
+from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.seldon import v1, v2, v2_status
-from sluice_operator.seldon.objects import DesiredObject
-from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.target import DeploymentTarget
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SeldonVersion:
+class SeldonVersion(Product):
     """The kinds and functions of one major version of Seldon Core."""
 
-    product: str
-    other: BackendType
-    """The `spec.backend.type` to suggest if this version is not installed."""
+    controllers: str = "Seldon's operator and scheduler"
     kinds: tuple[Kind, ...]
     """The kinds that the engine writes, in write order."""
     traffic: Kind
@@ -50,7 +49,8 @@ class SeldonVersion:
 
 V2 = SeldonVersion(
     product="Seldon Core 2",
-    other=BackendType.SELDON_V1,
+    alternative="set spec.backend.type to SeldonV1, or upgrade the Helm release with"
+    " global.backend=Kubernetes",
     kinds=v2.KINDS,
     traffic=v2.TRAFFIC,
     has_remote_router=True,
@@ -65,7 +65,7 @@ V2 = SeldonVersion(
 )
 V1 = SeldonVersion(
     product="Seldon Core 1",
-    other=BackendType.SELDON_V2,
+    alternative="set spec.backend.type to SeldonV2",
     kinds=v1.KINDS,
     traffic=v1.TRAFFIC,
     watched_kinds=v1.WATCHED,
@@ -76,6 +76,4 @@ V1 = SeldonVersion(
 )
 
 
-def version_for(backend: BackendType) -> SeldonVersion:
-    """Return the Seldon version for a backend type."""
-    return V1 if backend is BackendType.SELDON_V1 else V2
+VERSIONS = {BackendType.SELDON_V2: V2, BackendType.SELDON_V1: V1}

@@ -6,7 +6,7 @@ Secret, which it never reads.
 """
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from copy import deepcopy
 
 from sluice_core.api.stream import Stream
@@ -25,6 +25,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice_operator.backend.pods import find_pod_problems, list_conditions
 from sluice_operator.kube.cache import Key
 from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
 from sluice_operator.local.free_ports import format_url
@@ -35,7 +36,6 @@ SYNC_SECONDS = 30.0
 NAME_LABEL = {"app.kubernetes.io/name": STREAM_TEMPLATE}
 CONTAINER = "streams"
 """The name of the chart's container. A service mesh may put its proxy before it in a Pod."""
-_NORMAL_WAITS = frozenset({"ContainerCreating", "PodInitializing"})
 
 
 def name_workload(deployment: str) -> str:
@@ -103,7 +103,7 @@ class ClusterStreams:
         pods = self._cluster.list(POD, namespace, selector=selector)
         return Replicas(
             running=tuple(filter(None, map(_find_replica, pods))),
-            problem=next(_find_problems(known[2], pods), ""),
+            problem=next(find_pod_problems(known[2], pods), ""),
         )
 
     def remove(self, key: Key) -> None:
@@ -156,29 +156,9 @@ def _find_replica(pod: Object) -> Replica | None:
     container = next((c for c in pod["spec"]["containers"] if c["name"] == CONTAINER), None)
     if container is None:
         return None
-    is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in _list_conditions(pod))
+    is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in list_conditions(pod))
     return Replica(
         name=name_of(pod),
         url=format_url(status["podIP"], container["ports"][0]["containerPort"]),
         is_expected=is_ready and not is_deleted(pod),
     )
-
-
-def _find_problems(workload: Object, pods: Sequence[Object]) -> Iterator[str]:
-    """Yield what Kubernetes reports about Pods that do not run, such as a missing Secret."""
-    for pod in pods:
-        for container in (pod.get("status") or {}).get("containerStatuses", ()):
-            waiting = container.get("state", {}).get("waiting")
-            if waiting and (reason := waiting.get("reason")) not in _NORMAL_WAITS:
-                detail = waiting.get("message", "see its log")
-                yield f"the Pod {name_of(pod)} is in {reason}: {detail}"
-        for condition in _list_conditions(pod):
-            if condition.get("reason") == "Unschedulable":
-                yield f"the Pod {name_of(pod)} cannot be scheduled: {condition.get('message')}"
-    for condition in _list_conditions(workload):
-        if condition["type"] == "ReplicaFailure":
-            yield f"the Deployment {name_of(workload)} has no Pods: {condition.get('message')}"
-
-
-def _list_conditions(body: Object) -> Sequence[Object]:
-    return (body.get("status") or {}).get("conditions") or ()

@@ -157,7 +157,7 @@ class KubernetesClient:
         """
         objects = {_key_of(one): one for one in earlier}
         version, began = earlier.version, time.monotonic()
-        for change, body in self._watch_briefly(kind, namespace, earlier.version):
+        for change, body in self.watch(kind, namespace, earlier.version):
             if change == "ERROR":
                 return None
             version = int(body["metadata"]["resourceVersion"])
@@ -180,7 +180,7 @@ class KubernetesClient:
         wanted = [_identify_version(one) for one in listed]
         known = {_identify_version(one): one for one in earlier}
         if missing := set(wanted) - known.keys():
-            for change, body in self._watch_briefly(kind, namespace, earlier.version):
+            for change, body in self.watch(kind, namespace, earlier.version):
                 if change == "ERROR":
                     break
                 known[_identify_version(body)] = body
@@ -191,12 +191,13 @@ class KubernetesClient:
             return None
         return ObjectList((known[one] for one in wanted), version=listed.version)
 
-    def _watch_briefly(
-        self, kind: Kind, namespace: str, version: int
+    def watch(
+        self, kind: Kind, namespace: str, version: int, *, seconds: int = 1, selector: str = ""
     ) -> Iterator[tuple[str, Object]]:
-        """Yield the type and object of each event for one second. An `ERROR` has no object."""
+        """Yield the type and object of each event after a version. An `ERROR` has no object."""
         request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
-        query = {"watch": "true", "resourceVersion": str(version), "timeoutSeconds": "1"}
+        query = {"watch": "true", "resourceVersion": str(version), "timeoutSeconds": str(seconds)}
+        query |= {"labelSelector": selector} if selector else {}
         self._check_retry_after(request)
         for line in self._stream(request, query, {}):
             try:

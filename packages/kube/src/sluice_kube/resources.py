@@ -93,6 +93,9 @@ AUTOSCALER = Kind(
 )
 DEPLOYMENT = Kind(group="apps", version="v1", kind="Deployment", plural="deployments")
 STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
+DISRUPTION_BUDGET = Kind(
+    group="policy", version="v1", kind="PodDisruptionBudget", plural="poddisruptionbudgets"
+)
 LEASE = Kind(group="coordination.k8s.io", version="v1", kind="Lease", plural="leases")
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")

@@ -36,10 +36,13 @@ class ResponseSender:
         self._start: Message | None = None
         self._body = b""
         self._begun = False
+        self.is_detached = False
+        self.has_request = False
 
     def set_request(self, document: Document, body_format: BodyFormat) -> None:
         """Remember the request, which may specify binary outputs, and its format."""
         self._document, self._body_format = document, body_format
+        self.has_request = True
 
     async def send(self, message: Message) -> None:
         """Forward an ASGI message. A response that needs conversion is buffered first."""
@@ -66,6 +69,13 @@ class ResponseSender:
             await self._send_whole(
                 _add_retry_after(start), orjson.dumps(document), {b"content-type": JSON}
             )
+
+    async def detach(self) -> None:
+        """Respond now, and discard the application's response. Seldon does not retry a 429."""
+        if not self._begun:
+            early = ResponseSender(self._send, self._find_examples)
+            self._send, self.is_detached = _discard, True
+            await early.send_error(HTTPStatus.TOO_MANY_REQUESTS, "the shadow is busy; try again")
 
     async def _add_example(self, error: Document) -> Document:
         """Add a valid body in the format that the client used."""
@@ -98,6 +108,10 @@ class ResponseSender:
         self._begun = True
         await self._send(start | {"headers": rewrite_headers(start["headers"], body, changes)})
         await self._send({"type": "http.response.body", "body": body})
+
+
+async def _discard(_: Message) -> None:
+    pass
 
 
 def _add_retry_after(message: Message) -> Message:

@@ -19,6 +19,7 @@ from weakref import WeakValueDictionary
 
 import orjson
 
+from sluice_serving.agent_connections import CONNECTIONS, MODEL_HEADER
 from sluice_serving.caller_guard import find_refusal
 from sluice_serving.errors import OUT_OF_MEMORY, HttpError
 from sluice_serving.http_body import (
@@ -41,9 +42,10 @@ from sluice_serving.http_response import (
 from sluice_serving.interpreter import release_memory
 from sluice_serving.limits import check_json_size, read_body_limit
 from sluice_serving.memory_budget import MemoryBudget, Share
+from sluice_serving.metrics import Outcome
 from sluice_serving.record_batch import RecordBatch
 from sluice_serving.request_body import InvalidBodyError, parse_body
-from sluice_serving.request_id import RECORDS_HEADER
+from sluice_serving.request_id import FALLBACK_HEADER, RECORDS_HEADER
 from sluice_serving.settings import is_under_seldon_v1
 from sluice_serving.text import format_value
 from sluice_serving.trace import TraceLog
@@ -158,16 +160,51 @@ async def _forward_request(
         QUEUED_SECONDS.set(0)
         handle = partial(_handle_body, app, scope, headers, sender, find_model)
         if len(body) <= MAX_TINY_BYTES and "content-encoding" not in headers:
-            await handle(body)
+            run = partial(handle, body)
         else:
-            await _handle_in_turn(
-                handle, receive, scope["path"], body, headers.get("content-encoding", "")
+            encoding = headers.get("content-encoding", "")
+            check = partial(_require_client, receive, sender)
+            run = partial(_handle_in_turn, handle, check, scope["path"], body, encoding)
+        await _run_counted(run, scope["path"], headers, sender, find_model, size=len(body))
+
+
+async def _run_counted(
+    run: Callable[[], Awaitable[None]],
+    path: str,
+    headers: dict[str, str],
+    sender: ResponseSender,
+    find_model: FindModel,
+    *,
+    size: int,
+) -> None:
+    """Handle a request, and count a failure if its model's backlog ends it before it is parsed."""
+    is_judged = FALLBACK_HEADER not in headers and RECORDS_HEADER not in headers
+    try:
+        if is_judged and MODEL_HEADER in headers:
+            await CONNECTIONS.serve(
+                headers, run, sender.detach if size <= MAX_SMALL_BYTES else None
             )
+        else:
+            await run()
+    except (DisconnectedError, HttpError) as error:
+        is_backlog = (
+            not isinstance(error, HttpError) or error.status == HTTPStatus.SERVICE_UNAVAILABLE
+        )
+        found = is_backlog and is_judged and not sender.has_request and _INFER_PATH.fullmatch(path)
+        model = found and await find_model(found["name"], found["version"])
+        if service := getattr(model, "service", None):
+            service.metrics.count(Outcome.FAILED, time.perf_counter() - ARRIVED_AT.get())
+        raise
+
+
+async def _require_client(receive: Receive, sender: ResponseSender) -> None:
+    if not sender.is_detached:
+        await require_client(receive)
 
 
 async def _handle_in_turn(
     handle: Callable[[bytes], Awaitable[None]],
-    receive: Receive,
+    check_client: Callable[[], Awaitable[None]],
     path: str,
     body: bytes,
     encoding: str,
@@ -186,7 +223,7 @@ async def _handle_in_turn(
         if is_large:
             await parsed.take(most if encoding else len(body))
         if time.perf_counter() - ARRIVED_AT.get() > PATIENCE_SECONDS:
-            await require_client(receive)
+            await check_client()
         if encoding:
             body = await asyncio.to_thread(decompress, body, encoding, most)
         try:

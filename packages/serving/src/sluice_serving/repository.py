@@ -27,13 +27,11 @@ from sluice_package.layout import SERVER_SETTINGS
 from sluice_serving.adapter.grpc_limit import limit_grpc_messages
 from sluice_serving.adapter.repeated_loads import skip_repeated_loads
 from sluice_serving.errors import SettingsError
-from sluice_serving.settings import RuntimeSettings, read_environment
+from sluice_serving.settings import TUNING, RuntimeSettings, read_environment
 
 Models: TypeAlias = list[ModelSettings]
 RUNTIME = "sluice_serving.runtime.SluiceModel"
-_TUNING = frozenset(
-    {"compiled", "timeout_seconds", "linger_seconds", "feature_timeout_seconds", "feature_log_rate"}
-)
+
 _FROM_AGENT = frozenset({"deployment", "revision", "digest", "ledger"})
 """The parameters of the operator, which Seldon Core 2 writes over those in the file."""
 logger = logging.getLogger("mlserver.sluice")
@@ -98,10 +96,10 @@ def _walk_settings(root: Path) -> Iterator[Path]:
 
 def _restrict_extra(extra: dict[str, Any], path: Path) -> dict[str, Any]:
     """Return the runtime settings that the file may specify, and log the others."""
-    allowed = _TUNING | _FROM_AGENT if extra.get("digest") else None
+    allowed = TUNING | _FROM_AGENT if extra.get("digest") else None
     with suppress(SettingsError):  # the runtime reports it
         if read_environment(os.environ).get("digest"):
-            allowed = _TUNING
+            allowed = TUNING
     if allowed is None:
         return extra
     ignored = extra.keys() & (RuntimeSettings.model_fields.keys() - allowed)

@@ -11,8 +11,10 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
+import orjson
 from sluice_package.errors import PackageError
 
+from sluice_serving.agent_connections import CONNECTIONS
 from sluice_serving.errors import (
     OUT_OF_MEMORY,
     FailedModelError,
@@ -34,7 +36,8 @@ from sluice_serving.model_metadata import publish_interface
 from sluice_serving.model_service import ModelService, drop_gateway_headers, read_identity
 from sluice_serving.openapi import build_openapi
 from sluice_serving.record_batch import RecordBatch, build_document, record_traffic
-from sluice_serving.request_id import FALLBACK_HEADER
+from sluice_serving.request_body import InvalidBodyError, parse_body
+from sluice_serving.request_id import FALLBACK_HEADER, PREVIEW
 from sluice_serving.response import (
     TensorMetadata,
     build_parameters,
@@ -47,12 +50,14 @@ from sluice_serving.settings import (
     OnRefusedPackage,
     is_under_seldon_v1,
     load_settings,
+    parse_model_name,
     read_on_refused_package,
 )
 from sluice_serving.text import escape_line
 from sluice_serving.trace import TraceLog
 
 WATCH_SECONDS = 1.0
+WARM_UP_SECONDS = 1.0
 logger = logging.getLogger("mlserver.sluice")
 
 
@@ -94,6 +99,7 @@ class ServedModel:
         try:
             await self._load(folder)
             await self._require_views()
+            await self._warm_up()
         except (ServingError, PackageError, OSError) as error:
             self.refuse(error)
         else:
@@ -214,10 +220,23 @@ class ServedModel:
         self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples, views)
         await asyncio.to_thread(publish_interface, folder, service, self.outputs)
         self.service, self._scheduler = service, Scheduler(service)
+        if parse_model_name(self.name).get("revision") == settings.deployment:
+            CONNECTIONS.stable[settings.deployment] = settings.revision
         level = logging.WARNING if service.predictor.warning else logging.INFO
         logger.log(level, "%s: %s", self.name, escape_line(service.predictor.engine_reason))
         if self.is_standalone:
             self._end_process_if_stuck()
+
+    async def _warm_up(self) -> None:
+        """Start threads, connect and fill caches, with requests that no gate or ledger sees."""
+        assert self.service is not None
+        until = time.monotonic() + WARM_UP_SECONDS
+        for example in self.examples.values():
+            with suppress(ServingError, HttpError, InvalidBodyError):
+                body = parse_body(orjson.dumps(example), {}, only_v2=False)
+                await self._handle(self.service, body.to_request({FALLBACK_HEADER: PREVIEW}))
+            if time.monotonic() > until:
+                break
 
     async def _require_views(self) -> None:
         """Refuse the package while the store lacks one of its views.

@@ -39,6 +39,10 @@ _VARIABLES = {
     "SLUICE_FEATURE_TIMEOUT_SECONDS": "feature_timeout_seconds",
 }
 """The setting for each environment variable. Later entries take precedence."""
+TUNING = frozenset(
+    {"compiled", "timeout_seconds", "linger_seconds", "feature_timeout_seconds", "feature_log_rate"}
+)
+"""The settings that a file in the package may set, although its digest does not cover that file."""
 _MODEL_URI = "model_uri"
 """The Seldon parameter that is meant for the launcher instead of the runtime."""
 _VERSION = re.compile(r"_\d+$")

@@ -9,12 +9,12 @@ from sluice_kube.resources import SECRET
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import sqlite_url
+from sluice_operator.backend.target import LedgerToken
 from sluice_operator.controller.factory import dependencies_factory
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.target import LedgerToken
 from support.kube.memory_api_server import MemoryApiServer
 from support.ledger.rows import answered, truth
 from support.messages import raises

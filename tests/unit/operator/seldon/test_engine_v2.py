@@ -12,7 +12,7 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     SELDON_MODEL,
 )
-from sluice_operator.seldon.objects import UNUSED_ANNOTATION
+from sluice_operator.backend.objects import UNUSED_ANNOTATION
 from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only

@@ -4,8 +4,8 @@ import httpx
 import pytest
 from sluice_core.types import Revision
 from sluice_kube.errors import SluiceError
-from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
-from sluice_operator.seldon.model_uri import ModelUriResolver, parse_registry_uri, to_seldon_uri
+from sluice_operator.backend.errors import ModelUnknownError, StorageUnknownError
+from sluice_operator.backend.model_uri import ModelUriResolver, parse_registry_uri, to_seldon_uri
 from support.messages import assert_message, raises
 from support.models.mlflow_app import mlflow_in_process
 from support.seldon.world import revision

@@ -1,7 +1,7 @@
 """Which fields of an object Sluice owns, and how they are patched."""
 
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_MODEL
-from sluice_operator.seldon.objects import (
+from sluice_operator.backend.objects import (
     DesiredObject,
     epoch_of,
     is_ours,
@@ -9,7 +9,7 @@ from sluice_operator.seldon.objects import (
     new_object,
     patched_object,
 )
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.target import DeploymentTarget
 from support.seldon.world import DEPLOYMENT, NAMESPACE
 
 PLACE = DeploymentTarget(namespace=NAMESPACE, deployment=DEPLOYMENT, owner_uid="uid-1")

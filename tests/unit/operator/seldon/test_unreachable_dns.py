@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 from sluice_core.types import DesiredTraffic
+from sluice_operator.backend.errors import RouterError
 from sluice_operator.seldon import envoy_addresses
 from sluice_operator.seldon.envoy_addresses import LOOKUP_SECONDS, EnvoyAddresses
-from sluice_operator.seldon.errors import RouterError
 from support.eventually import eventually
 from support.seldon.world import DEPLOYMENT, ONE, TWO, SeldonWorld, only
 

@@ -1,6 +1,7 @@
 """Writes a gateway's Secret and queries its Pods for the configuration they have loaded."""
 
 import base64
+import json
 import re
 import time
 from collections.abc import Iterable
@@ -16,7 +17,7 @@ from sluice_operator.gateway.cluster_config import GatewayConfig
 from sluice_operator.kube.rbac import GATEWAY_SECRET
 
 SELECTOR = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=gateway"
-ARCHIVE_KEY, PROTECTED_KEY = "config.tgz", "protected"
+ARCHIVE_KEY, PROTECTED_KEY, SOURCES_KEY = "config.tgz", "protected", "sources"
 REFRESH_ANNOTATION = "sluice.dev/refreshed-at"
 TIMEOUT_SECONDS = 2.0
 _DRAINING = "listener_manager.total_filter_chains_draining"
@@ -61,8 +62,10 @@ class Delivery:
         return names.decode(errors="replace").split()
 
     def write(self, config: GatewayConfig, protected: Iterable[str]) -> None:
-        """Create or update the Secret if its contents differ."""
+        """Create or update the Secret if its contents differ, unless it has newer routes."""
         contents = {ARCHIVE_KEY: config.archive, PROTECTED_KEY: " ".join(protected).encode()}
+        if config.sources:
+            contents[SOURCES_KEY] = json.dumps(config.sources, sort_keys=True).encode()
         data = {key: base64.b64encode(content).decode() for key, content in contents.items()}
         found = self.cluster.get(SECRET, self.namespace, GATEWAY_SECRET)
         if found is None:
@@ -70,6 +73,7 @@ class Delivery:
             metadata = {"name": GATEWAY_SECRET, "namespace": self.namespace, "labels": labels}
             self.cluster.create(SECRET, {"metadata": metadata, "data": data})
         elif found.get("data") != data:
+            _reject_older_routes(config, found)
             self.cluster.replace(SECRET, {**found, "data": data})
 
     def list_pods(self) -> list[GatewayPod]:
@@ -122,6 +126,16 @@ class Delivery:
                 code="GatewayDraining",
             )
         return frozenset(map(str, stats.values()))
+
+
+def _reject_older_routes(config: GatewayConfig, secret: Object) -> None:
+    """Keep a former leader, or a new one whose cache lags, from undoing a rollback."""
+    with suppress(KeyError, TypeError, ValueError, AttributeError):  # damage is overwritten
+        written = json.loads(base64.b64decode(secret["data"][SOURCES_KEY]))
+        if any(version < written.get(uid, 0) for uid, version in config.sources.items()):
+            raise ConflictError(
+                "another operator replica has delivered newer routes", code="StaleTrafficUpdate"
+            )
 
 
 def parse_named_rollouts(metrics: str) -> NamedRollouts:

@@ -7,10 +7,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
+from sluice_core.api.backends import BackendType
 from sluice_core.types import PreviewRoute
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
+    DEPLOYMENT,
     MODEL_DEPLOYMENT,
     SELDON_DEPLOYMENT,
     SELDON_MODEL,
@@ -21,12 +23,17 @@ from sluice_kube.resources import (
 
 from sluice_operator.controller.gateway.conditions import LOADED, build_unconfirmed
 from sluice_operator.controller.gateway.delivery import Delivery
-from sluice_operator.controller.gateway.hosts import HostReader, select_fields, uses_seldon_v1
+from sluice_operator.controller.gateway.hosts import (
+    HostReader,
+    passes_gateway,
+    select_fields,
+)
 from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
 from sluice_operator.controller.gateway.user_watch import NOT_SCRAPED, UserWatch
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.evidence.prometheus.counters import CACHED_MS
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kubernetes.routes import LoadedRoutes
 from sluice_operator.rollout.conditions import Condition
 
 PASS_SECONDS = 1.0
@@ -51,6 +58,8 @@ class Gateways:
     notify: Callable[[Key], None]
     has_user_counts: Callable[[Key], bool] = lambda _: False
     """Whether the gates of a deployment have read the gateway's counters in this attempt."""
+    has_seldon: bool = True
+    loaded: LoadedRoutes = field(default_factory=LoadedRoutes)
     _reports: dict[str, Mapping[str, Report]] = field(default_factory=dict)
     _users: dict[str, Mapping[str, Condition]] = field(default_factory=dict)
 
@@ -61,7 +70,8 @@ class Gateways:
         if namespace_of(body) not in self.namespaces:
             return PreviewRoute(is_open=False, problem=self._find_obstacle(body))
         found = self._previews.get(namespace_of(body), {}).get(name_of(body), PreviewRoute())
-        return replace(found, settle=SETTLE)
+        is_direct = (body.get("status") or {}).get("backend") == BackendType.KUBERNETES
+        return found if is_direct else replace(found, settle=SETTLE)
 
     def build_conditions(self, body: Object) -> tuple[Condition, ...]:
         """Return the gateway conditions of a deployment, or none if it needs no gateway."""
@@ -91,7 +101,9 @@ class Gateways:
         if not (self.require_access if access is None else not access.get("anonymous")):
             return False
         key = namespace_of(body), name_of(body)
-        serves = any(self.store.owned(kind, *key) for kind in (SELDON_MODEL, SELDON_DEPLOYMENT))
+        serves = any(
+            self.store.owned(kind, *key) for kind in (SELDON_MODEL, SELDON_DEPLOYMENT, DEPLOYMENT)
+        )
         return not serves and LOADED not in self.build_conditions(body)
 
     def start(self, is_leading: Callable[[], bool], stop: threading.Event) -> None:
@@ -103,7 +115,13 @@ class Gateways:
     def _run(self, namespace: str, is_leading: Callable[[], bool], stop: threading.Event) -> None:
         delivery, required = Delivery(self.cluster, namespace), self.require_access
         while not stop.is_set():
-            reader = HostReader(self.cluster, self.store, namespace, require_access=required)
+            reader = HostReader(
+                self.cluster,
+                self.store,
+                namespace,
+                require_access=required,
+                has_seldon=self.has_seldon,
+            )
             sync, synced_at = (
                 GatewaySync(reader, delivery, require_access=required),
                 time.monotonic(),
@@ -111,6 +129,7 @@ class Gateways:
             self._reports.pop(namespace, None)
             self._users.pop(namespace, None)
             self._previews.pop(namespace, None)
+            self.loaded.report(namespace, {}, "")
             watch = UserWatch(delivery.find_named_rollouts)
             while not stop.wait(PASS_SECONDS) and is_leading():
                 synced_at = self._step(sync, watch, namespace, synced_at)
@@ -124,6 +143,7 @@ class Gateways:
         ]
         try:
             conditions = sync.step(bodies, now)
+            self._report_routes(namespace, sync.serials, sync.error)
             self._report_users(namespace, watch.step(bodies, now))
             self._previews[namespace] = {name: sync.observe_preview(name) for name in previewing}
         except Exception as failed:  # noqa: BLE001 - if this thread ended, no token could be revoked
@@ -133,12 +153,17 @@ class Gateways:
             _log.warning("%s: %s", namespace, error, exc_info=not isinstance(failed, ClusterError))
             conditions = {name: self._build_unconfirmed(one, error) for name, one in bodies.items()}
             self._previews[namespace] = dict.fromkeys(previewing, PreviewRoute(problem=error))
+            self._report_routes(namespace, sync.serials, error)
         reports = {name: (select_fields(bodies[name]), one) for name, one in conditions.items()}
         before, self._reports[namespace] = self._reports.get(namespace, {}), reports
         for name, report in reports.items():
             if before.get(name) != report:
                 self.notify((namespace, name))
         return now
+
+    def _report_routes(self, namespace: str, serials: Mapping[str, str], error: str) -> None:
+        for name in self.loaded.report(namespace, serials, error):
+            self.notify((namespace, name))
 
     def _report_users(self, namespace: str, found: Mapping[str, Condition]) -> None:
         before, self._users[namespace] = self._users.get(namespace, {}), found
@@ -147,7 +172,7 @@ class Gateways:
                 self.notify((namespace, name))
 
     def _find_obstacle(self, body: Object) -> str:
-        if uses_seldon_v1(body):
+        if not passes_gateway(body):
             return (
                 "requests to Seldon Core 1 do not pass through the Sluice gateway; protect them at"
                 " the ingress, and set `access: {anonymous: true}`"

@@ -6,21 +6,30 @@ from dataclasses import dataclass, field
 
 from pydantic import ValidationError
 from sluice_core.api.access import TokenSource
+from sluice_core.api.backends import CAPABILITIES, BackendType, Capability
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.outputs import Outputs
-from sluice_core.api.v1alpha1 import BackendType
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi, Plain
-from sluice_kube.resources import DEPLOYMENT_LABEL, SECRET, SELDON_MODEL, Object, name_of
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    SECRET,
+    SELDON_MODEL,
+    Object,
+    name_of,
+    resource_version,
+)
 
 from sluice_operator.gateway.cluster_names import resembles_revision
 from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
 from sluice_operator.gateway.fallback import build_route_config, read_revisions
 from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
 from sluice_operator.gateway.preview import read_preview
+from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kubernetes.routes import find_route_map, read_upstreams
 
 REFRESH_SECONDS = 5.0
 """The interval between reads of a Secret. A watch would require permission to list Secrets."""
@@ -52,10 +61,18 @@ class HostReader:
     """Builds the host settings of one namespace, and rebuilds only those that changed."""
 
     def __init__(
-        self, cluster: KubernetesApi, store: ObjectCache, namespace: str, *, require_access: bool
+        self,
+        cluster: KubernetesApi,
+        store: ObjectCache,
+        namespace: str,
+        *,
+        require_access: bool,
+        has_seldon: bool = True,
     ) -> None:
         self._cluster, self._store, self._namespace = cluster, store, namespace
-        self._require_access = require_access
+        self._require_access, self.has_seldon = require_access, has_seldon
+        self.route_versions: dict[str, int] = {}
+        """The resourceVersion of each ConfigMap with routes in the last `read`, by its UID."""
         self._secrets: dict[str, _TokenSecret] = {}
         self._read_at: dict[str, float] = {}
         self._built: dict[str, tuple[object, HostSettings]] = {}
@@ -69,19 +86,25 @@ class HostReader:
             ClusterError: The API server is unavailable. This must not revoke any token.
         """
         self._refresh_secrets({_find_secret(body) for body in bodies.values()} - {""}, now)
+        maps = {name: find_route_map(self._store, self._namespace, name) for name in bodies}
+        self.route_versions = {
+            one["metadata"]["uid"]: resource_version(one) for one in maps.values() if one
+        }
         self._built = {
-            name: self._build_host(body)
+            name: self._build_host(body, read_upstreams(maps[name]))
             for name, body in bodies.items()
             if self._require_access
             or select_fields(body)
             or resembles_revision(name)
             or find_split(body)
+            or maps[name]
+            or not self.has_seldon
         }
         gone = (name for name in protected if name not in bodies)
         left = (name for name in gone if self._store.owned(SELDON_MODEL, self._namespace, name))
         return dict.fromkeys(left, CLOSED) | {name: one for name, (_, one) in self._built.items()}
 
-    def _build_host(self, body: Object) -> tuple[object, HostSettings]:
+    def _build_host(self, body: Object, upstreams: Upstreams | None) -> tuple[object, HostSettings]:
         """Return the inputs that a host is built from, and its settings."""
         name, fields = name_of(body), select_fields(body)
         revisions = read_revisions(body.get("status") or {})
@@ -89,13 +112,17 @@ class HostReader:
         owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
         split = find_split(body)
         preview = read_preview(body.get("status") or {}) if split else None
-        basis = fields, revisions, split, preview, owner, self._secrets.get(_find_secret(body))
+        is_direct = bool(upstreams and upstreams.weights) or not (self.has_seldon or entry)
+        secret = self._secrets.get(_find_secret(body))
+        basis = fields, revisions, split, preview, owner, secret, upstreams, is_direct
         if (known := self._built.get(name)) and known[0] == basis:
             return known
         policy = resolve_policy(body, None, self._read_tokens)
         if policy is None and self._require_access:
             policy = _UNDECLARED
-        answers, error = _build_answers(name, fields, revisions)
+        answers, error = _build_answers(
+            name, fields, revisions, "" if is_direct else SELDON_CLUSTER
+        )
         host = HostSettings(
             policy=policy,
             answers=answers,
@@ -103,6 +130,8 @@ class HostReader:
             has_entry=owner == name,
             split=split,
             preview=preview,
+            upstreams=upstreams,
+            is_direct=is_direct,
         )
         return basis, host
 
@@ -148,14 +177,15 @@ def select_fields(body: Object) -> Plain:
     return {key: spec[key] for key in ("access", "fallback", "outputs") if key in spec}
 
 
-def uses_seldon_v1(body: Object) -> bool:
-    """Return whether the deployment runs on Seldon Core 1, whose requests pass no gateway."""
-    return bool((body.get("spec") or {}).get("backend", {}).get("type") == BackendType.SELDON_V1)
+def passes_gateway(body: Object) -> bool:
+    """Return whether the backend of a deployment gets its requests through the gateway."""
+    backend = (body.get("spec") or {}).get("backend", {}).get("type", BackendType.SELDON_V2)
+    return backend in CAPABILITIES[Capability.GATEWAY]
 
 
 def find_split(body: Object) -> UserSplit | None:
     """Return how the gateway divides the users of a deployment, or None if it does not."""
-    if uses_seldon_v1(body):
+    if not passes_gateway(body):
         return None
     return read_split(name_of(body), body.get("status") or {}, body["metadata"].get("uid", ""))
 
@@ -165,7 +195,9 @@ def _find_secret(body: Object) -> str:
     return "" if tokens is None else str(tokens.get("secretName", _DEFAULT_SECRET))
 
 
-def _build_answers(name: str, fields: Plain, revisions: tuple[str, ...]) -> tuple[Plain, str]:
+def _build_answers(
+    name: str, fields: Plain, revisions: tuple[str, ...], cluster: str
+) -> tuple[Plain, str]:
     """Return the route configuration or an error, so that an invalid spec blocks no others."""
     try:
         fallback = Fallback.model_validate(fields["fallback"]) if "fallback" in fields else None
@@ -173,4 +205,4 @@ def _build_answers(name: str, fields: Plain, revisions: tuple[str, ...]) -> tupl
     except ValidationError as error:
         reason = error.errors()[0]["msg"]
         return {}, f"spec.{error.title.lower()}: {reason}; correct the ModelDeployment"
-    return build_route_config(name, fallback, outputs, revisions, seldon_cluster=SELDON_CLUSTER), ""
+    return build_route_config(name, fallback, outputs, revisions, seldon_cluster=cluster), ""

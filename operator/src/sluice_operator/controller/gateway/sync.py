@@ -4,6 +4,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from sluice_core.types import PreviewRoute
 from sluice_kube.errors import ClusterError
@@ -43,6 +44,13 @@ class GatewaySync:
         self._behind_since: float | None = None
         self._check_at = -math.inf
         self._error = ""
+        self.serials: Mapping[str, str] = {}
+        """The `Upstreams.serial` of each deployment for which all ready Pods have the same."""
+
+    @property
+    def error(self) -> str:
+        """Why the gateway has been outdated for longer than the grace period, or ""."""
+        return self._error
 
     def step(self, bodies: Mapping[str, Object], now: float) -> dict[str, tuple[Condition, ...]]:
         """Run one sync pass and return the conditions of each deployment.
@@ -53,14 +61,18 @@ class GatewaySync:
         protected = self._protected if self._config else self._delivery.read_protected()
         hosts = self._reader.read(bodies, protected, now)
         is_same = hosts == self._hosts and all(
-            (one.split, one.preview) == (self._hosts[name].split, self._hosts[name].preview)
-            for name, one in hosts.items()
+            one.traffic == self._hosts[name].traffic for name, one in hosts.items()
         )
         if self._config is None or not is_same:
-            self._config = build_config(hosts, require_access=self._require_access)
+            self._config = build_config(
+                hosts, require_access=self._require_access, has_seldon=self._reader.has_seldon
+            )
             self._loaded = {name for name in self._loaded if hosts.get(name) == self._hosts[name]}
             self._hosts, self._check_at = hosts, now
             self._history.appendleft((self._config.versions, hosts))
+        if self._config.sources != self._reader.route_versions:
+            self._config = replace(self._config, sources=self._reader.route_versions)
+            self._check_at = now
         if now >= self._check_at:
             self._note(self._deliver(self._config), now)
         return {name: self._build_conditions(name) for name in hosts.keys() & bodies.keys()}
@@ -99,11 +111,17 @@ class GatewaySync:
         states = [state for state in found if state is not None]
         self._in_pods = states if len(states) == len(pods) else ()
         if not pods or len(states) < len(pods):
-            self._loaded = set() if self._error else self._loaded
+            if self._error:
+                self._loaded, self.serials = set(), {}
             return
+        serials = (
+            {(name, one.upstreams.serial) for name, one in hosts.items() if one.upstreams}
+            for hosts in states
+        )
+        before, self.serials = self.serials, dict(set.intersection(*serials))
         wanted = self._hosts.items()
         loaded = {name for name, host in wanted if all(one.get(name) == host for one in states)}
-        if loaded - self._loaded:
+        if loaded - self._loaded or self.serials.items() - before.items():
             self._behind_since = None
         self._loaded = loaded
 

@@ -138,10 +138,14 @@ class MetricNames:
 
     requests: MetricFamily
     seconds: MetricFamily
+    better_requests: MetricFamily | None = None
+    """Replaces `requests` in a gate whose revisions all export it."""
 
 
-SELDON_V2 = MetricNames(requests=AGENT_REQUESTS, seconds=RUNTIME_SECONDS)
-"""Seldon Core 2.6.0 to 2.10.2, with the Sluice runtime in its model servers."""
+SELDON_V2 = MetricNames(
+    requests=AGENT_REQUESTS, seconds=RUNTIME_SECONDS, better_requests=RUNTIME_REQUESTS
+)
+"""Seldon Core 2.6.0 to 2.10.2. Its agent omits cancelled requests, which the runtime counts."""
 SELDON_V2_OWN_SERVERS = MetricNames(requests=AGENT_REQUESTS, seconds=AGENT_SECONDS)
 """Seldon Core 2 with any runtime, and each revision on a Server named after it."""
 SELDON_V1 = MetricNames(requests=EXECUTOR_REQUESTS, seconds=EXECUTOR_SECONDS)

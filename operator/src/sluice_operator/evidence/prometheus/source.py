@@ -202,6 +202,8 @@ class PrometheusEvidence:
         """
         self._prometheus = prometheus
         self._metrics = metrics
+        self._chosen: dict[str, MetricNames] = {}
+        """The metrics of the gates that have read `better_requests`."""
         self._labels = dict(labels or {})
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
@@ -211,7 +213,12 @@ class PrometheusEvidence:
 
     def format_query(self, question: GateQuery) -> str:
         """Return PromQL that shows the counters a gate reads, or "" if there is none."""
-        return format_query(question, self._metrics, self._labels, self._prometheus.labels)
+        return format_query(
+            question,
+            self._chosen.get(question.gate, self._metrics),
+            self._labels,
+            self._prometheus.labels,
+        )
 
     def read_interface(self, revision: str) -> ModelInterface | UnknownInterface:
         """Return the interface that the servers of a revision publish."""
@@ -238,7 +245,7 @@ class PrometheusEvidence:
     def _build_query(self, question: GateQuery) -> CounterQuery:
         """Extend `build_query` with automatic edges, chosen once and stored in the cursor."""
         if question.metric != Metric.LATENCY_EXCEEDANCE or question.threshold is not None:
-            return build_query(question, self._metrics)
+            return self._prefer_better(question, build_query(question, self._metrics))
         cursor = self._parse_cursor(question.cursor, self._prometheus.api.now())
         family = self._metrics.seconds
         if cursor is not None and cursor.edges:
@@ -250,6 +257,18 @@ class PrometheusEvidence:
         for labels_of, count in last.items():
             fast[parse_edge(dict(labels_of).get(BUCKET, ""))] += int(count)
         return LatencyQuery(family, edges_near_p99(fast))
+
+    def _prefer_better(self, question: GateQuery, query: CounterQuery) -> CounterQuery:
+        """Return the query for `better_requests` if Prometheus has it for the gate's revisions."""
+        family = self._metrics.better_requests
+        if family is None or not isinstance(query, ErrorQuery):
+            return query
+        groups = self._prometheus.snapshot(ErrorQuery(family)).groups
+        for name in counted_revisions(question):
+            if not any(one.has_labels(self._labels) for one in groups.get(name, ())):
+                return query
+        self._chosen[question.gate] = replace(self._metrics, requests=family)
+        return ErrorQuery(family)
 
     def _to_window(self, question: GateQuery, query: CounterQuery, found: CountResult) -> Window:
         stable, candidate = (found.arms.get(name) for name in (question.stable, question.candidate))

@@ -564,6 +564,8 @@ class ModelDeploymentStatus(StatusModel):
     """Present while late labels can overturn the last promotion."""
     new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    backend: Word | None = None
+    """The backend that serves the deployment. Set only where the Kubernetes backend is in use."""
     preview: PreviewStatus | None = None
     """The preview step, while it runs."""
     stable_away: bool = False

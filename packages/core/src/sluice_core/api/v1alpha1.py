@@ -12,6 +12,7 @@ from pydantic import Field
 
 from sluice_core.api.access import Access
 from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.backends import BackendType
 from sluice_core.api.base import ApiModel
 from sluice_core.api.compatibility import Compatibility
 from sluice_core.api.fallback import Fallback
@@ -81,13 +82,6 @@ API_VERSION = "sluice.dev/v1alpha1"
 KIND = "ModelDeployment"
 
 
-class BackendType(StrEnum):
-    """The major version of Seldon Core that serves the model in a cluster."""
-
-    SELDON_V2 = "SeldonV2"
-    SELDON_V1 = "SeldonV1"
-
-
 class Isolation(StrEnum):
     """What a candidate shares with the stable revision."""
 
@@ -143,7 +137,9 @@ class Backend(ApiModel):
     """Where the model is served."""
 
     type: BackendType = BackendType.SELDON_V2
-    """Major version of Seldon Core. Local mode (`sluice up`) uses its own engine for both."""
+    """What serves the model in a cluster. A change between SeldonV2 and Kubernetes moves the
+    deployment once no rollout is in progress. Local mode (`sluice up`) uses its own engine.
+    """
     isolation: Isolation = Isolation.SHARED
     """SeldonV2: whether a candidate gets its own model servers."""
     server: Name | None = None
@@ -170,7 +166,7 @@ class Model(ApiModel):
     )
     """Capabilities that the model server must offer."""
     memory: Quantity = ""
-    """Memory per replica, for example `512Mi`. Seldon uses it to schedule the model."""
+    """Memory per replica, for example `512Mi`. It is used to schedule the model."""
     replicas: Annotated[int, Field(ge=1, le=100)] | None = None
     """Replicas per revision. Default: 1, or the number that an autoscaler of the Models sets."""
     secret_name: SecretName | None = None

@@ -8,7 +8,9 @@ from typing import Any, Protocol
 
 import httpx
 import orjson
+from sluice_core.api.backends import SERVER_PORT, BackendType, name_server
 
+from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.scoring.records import Record
 from sluice_streams.settings import Settings
 
@@ -64,10 +66,10 @@ class Models(Protocol):
 
 
 class ModelClient:
-    """Reaches revisions on their local ports, or through Seldon's Envoy in a cluster."""
+    """Reaches revisions on their local ports, through their Services or through Seldon's Envoy."""
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
+    def __init__(self, settings: Settings, watch: DeploymentWatch | None = None) -> None:
+        self._settings, self._watch = settings, watch
         limits = httpx.Limits(keepalive_expiry=IDLE_SECONDS)
         self._http = httpx.Client(timeout=TIMEOUT, limits=limits, trust_env=False)
 
@@ -116,6 +118,8 @@ class ModelClient:
 
     def _locate(self, revision: str) -> str:
         settings = self._settings
+        if self._watch and self._watch.latest.status.backend == BackendType.KUBERNETES:
+            return f"http://{name_server(revision)}:{SERVER_PORT}/v2/models/{settings.stream_deployment}/infer"
         if settings.stream_home is None:
             return f"{settings.stream_model_url.rstrip('/')}/v2/models/{revision}/infer"
         file = settings.stream_home / "servers" / revision / "settings.json"

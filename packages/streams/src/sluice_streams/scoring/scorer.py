@@ -55,7 +55,7 @@ class Scorer:
         parser, limit = RecordParser(stream, Decoder(os.environ)), MIN_RECORDS
         with (
             open_reader(context, status, stream.input, stream.output, stream.rejected) as reader,
-            closing(ModelClient(context.settings)) as models,
+            closing(ModelClient(context.settings, context.watch)) as models,
         ):
             name = f"{context.group(status.name)}.{name_instance(context)}"
             writer = TransactionalWriter(reader, name)

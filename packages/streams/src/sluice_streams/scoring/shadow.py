@@ -51,7 +51,10 @@ class Shadow:
             LedgerError: The ledger is unavailable. The next run records the batch.
         """
         with ExitStack() as stack:
-            models, ledger = stack.enter_context(closing(ModelClient(context.settings))), None
+            models, ledger = (
+                stack.enter_context(closing(ModelClient(context.settings, context.watch))),
+                None,
+            )
             while not context.stop.is_set():
                 if self._unrecorded and context.settings.ledger:
                     ledger = ledger or stack.enter_context(closing(context.open_ledger()))

@@ -7,11 +7,12 @@ from typing import Any
 
 from pydantic.alias_generators import to_snake
 
+from sluice_core.api.backends import Capability, format_support
 from sluice_core.api.defaults import SLO, apply_defaults
 from sluice_core.api.fallback import Datatype
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.outputs import OutputAction
-from sluice_core.api.v1alpha1 import BackendType, GateRole, Spec, StrategyType
+from sluice_core.api.v1alpha1 import GateRole, Spec, StrategyType
 from sluice_core.api.validation.gate import cel_role
 from sluice_core.api.validation.rule import Rule
 
@@ -63,11 +64,11 @@ ANSWERS = (
     _build_rule(
         "answers-pass-the-gateway",
         "spec",
-        "self.backend.type != 'SeldonV1' || !(has(self.outputs) || has(self.fallback))",
+        f"{format_support(Capability.GATEWAY)} || !(has(self.outputs) || has(self.fallback))",
         "outputs and fallback require the Sluice gateway, which SeldonV1 does not use; remove them,"
         " or use SeldonV2",
         lambda spec: (
-            spec.backend.type is not BackendType.SELDON_V1 or not (spec.outputs or spec.fallback)
+            spec.backend.type.supports(Capability.GATEWAY) or not (spec.outputs or spec.fallback)
         ),
     ),
     _build_rule(

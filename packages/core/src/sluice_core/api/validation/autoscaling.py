@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from sluice_core.api.autoscaling import Autoscaling
-from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.api.backends import Capability, format_support
 from sluice_core.api.validation.rule import SectionRules
 
 MAX_DELAY = timedelta(hours=1)
@@ -43,10 +43,11 @@ AUTOSCALING = (
         name="scale-down-delay-needs-v2",
         at="spec",
         cel="!has(self.autoscaling) || !has(self.autoscaling.scaleDownDelay)"
-        " || self.backend.type == 'SeldonV2'",
+        f" || {format_support(Capability.SCALE_DOWN_DELAY)}",
         message="SeldonV1 does not support autoscaling.scaleDownDelay; remove it",
         holds=lambda scaling, spec: (
-            scaling.scale_down_delay is None or spec.backend.type is BackendType.SELDON_V2
+            scaling.scale_down_delay is None
+            or spec.backend.type.supports(Capability.SCALE_DOWN_DELAY)
         ),
     ),
     _build_rule(

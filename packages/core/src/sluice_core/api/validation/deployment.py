@@ -3,18 +3,21 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
+from sluice_core.api.backends import Capability, format_support
 from sluice_core.api.scalars import URI
 from sluice_core.api.v1alpha1 import BackendType, Ingress, Isolation, ModelDeployment, Spec
 from sluice_core.api.validation.rule import Rule
 
 
 def _isolation_needs_v2(spec: Spec) -> Iterator[str]:
-    if spec.backend.isolation is Isolation.SERVER and spec.backend.type is BackendType.SELDON_V1:
+    if spec.backend.isolation is Isolation.SERVER and not spec.backend.type.supports(
+        Capability.ISOLATION
+    ):
         yield "spec.backend.isolation: Server requires SeldonV2; use Shared, or set type: SeldonV2"
 
 
 def _server_needs_v2(spec: Spec) -> Iterator[str]:
-    if spec.backend.server is not None and spec.backend.type is BackendType.SELDON_V1:
+    if spec.backend.server is not None and not spec.backend.type.supports(Capability.NAMED_SERVER):
         yield "spec.backend.server: this field requires SeldonV2; remove it, or set type: SeldonV2"
 
 
@@ -28,29 +31,30 @@ def _server_or_isolation(spec: Spec) -> Iterator[str]:
 
 def _ambassador_needs_v1(spec: Spec) -> Iterator[str]:
     backend = spec.backend
-    if backend.ingress is Ingress.AMBASSADOR and backend.type is BackendType.SELDON_V2:
-        yield "spec.backend.ingress: SeldonV2 uses its own router; remove this field"
+    if backend.ingress is Ingress.AMBASSADOR and not backend.type.supports(Capability.INGRESS):
+        yield f"spec.backend.ingress: {backend.type} uses its own router; remove this field"
 
 
 BACKEND = (
     Rule(
         name="backend-never-changes",
         at="spec.backend.type",
-        cel="self == oldSelf",
-        message="the backend type is immutable; create another ModelDeployment and move your"
-        " clients to it",
+        cel=f"self == oldSelf || ({format_support(Capability.GATEWAY, 'self')}"
+        f" && {format_support(Capability.GATEWAY, 'oldSelf')})",
+        message="the backend type is immutable to or from SeldonV1; create another ModelDeployment"
+        " and move your clients to it",
     ),
     Rule(
         name="isolation-needs-v2",
         at="spec.backend",
-        cel="self.isolation != 'Server' || self.type == 'SeldonV2'",
+        cel=f"self.isolation != 'Server' || {format_support(Capability.ISOLATION, 'self.type')}",
         message="isolation: Server requires SeldonV2; use Shared, or set type: SeldonV2",
         check=_isolation_needs_v2,
     ),
     Rule(
         name="server-needs-v2",
         at="spec.backend",
-        cel="!has(self.server) || self.type == 'SeldonV2'",
+        cel=f"!has(self.server) || {format_support(Capability.NAMED_SERVER, 'self.type')}",
         message="server: this field requires SeldonV2; remove it, or set type: SeldonV2",
         check=_server_needs_v2,
     ),
@@ -65,8 +69,8 @@ BACKEND = (
     Rule(
         name="ambassador-needs-v1",
         at="spec.backend",
-        cel="self.ingress != 'Ambassador' || self.type == 'SeldonV1'",
-        message="ingress: SeldonV2 uses its own router; remove this field, or set type: SeldonV1",
+        cel=f"self.ingress != 'Ambassador' || {format_support(Capability.INGRESS, 'self.type')}",
+        message="ingress: only SeldonV1 uses an ingress; remove this field, or set type: SeldonV1",
         check=_ambassador_needs_v1,
     ),
 )

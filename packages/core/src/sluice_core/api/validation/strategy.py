@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 
-from sluice_core.api.v1alpha1 import BackendType, OnTimeout, Spec, Step, StrategyType
+from sluice_core.api.backends import Capability, format_support
+from sluice_core.api.v1alpha1 import OnTimeout, Spec, Step, StrategyType
 from sluice_core.api.validation.rule import Check, Rule
 
 
@@ -137,7 +138,7 @@ def _preview_comes_first(spec: Spec) -> Iterator[str]:
 
 
 def _preview_needs_the_gateway(spec: Spec) -> Iterator[str]:
-    if spec.strategy.preview is not None and spec.backend.type is BackendType.SELDON_V1:
+    if spec.strategy.preview is not None and not spec.backend.type.supports(Capability.GATEWAY):
         yield f"spec.strategy.steps[0].preview: {_PREVIEW_GATEWAY}"
 
 
@@ -243,7 +244,8 @@ STRATEGY = (
     Rule(
         name="preview-needs-the-gateway",
         at="spec",
-        cel="self.backend.type != 'SeldonV1' || !self.strategy.steps.exists(s, has(s.preview))",
+        cel=f"{format_support(Capability.GATEWAY)}"
+        " || !self.strategy.steps.exists(s, has(s.preview))",
         message=f"strategy.steps: {_PREVIEW_GATEWAY}",
         check=_preview_needs_the_gateway,
     ),

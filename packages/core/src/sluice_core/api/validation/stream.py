@@ -3,8 +3,8 @@
 from datetime import timedelta
 from itertools import combinations
 
+from sluice_core.api.backends import Capability, format_support
 from sluice_core.api.stream import TOPIC_FIELDS, Stream
-from sluice_core.api.v1alpha1 import BackendType
 from sluice_core.api.validation.rule import SectionRules
 
 _USES = ("input", "labels", "events", "log")
@@ -48,8 +48,8 @@ STREAM = (
     _build_rule(
         name="stream-needs-v2",
         at="spec",
-        cel="!has(self.stream) || self.backend.type == 'SeldonV2'",
+        cel=f"!has(self.stream) || {format_support(Capability.STREAMS)}",
         message="SeldonV1 does not support stream; remove it, or set backend.type: SeldonV2",
-        holds=lambda _, spec: spec.backend.type is BackendType.SELDON_V2,
+        holds=lambda _, spec: spec.backend.type.supports(Capability.STREAMS),
     ),
 )

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from sluice_core.api.backends import BackendType
 from sluice_core.api.crd import RESOURCES, VERSION, build_definition
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
 
@@ -39,6 +40,8 @@ def check(installation: Installation) -> Iterator[CheckResult]:
         wanted = build_definition(resource)
         name = wanted["metadata"]["name"]
         yield check_crd(wanted, _read_crd(installation, name), installation)
+    if installation.backend == BackendType.KUBERNETES:
+        return
     seldon = {name: _read_crd(installation, name) for name in (*SELDON_2, SELDON_1)}
     yield from check_seldon_crds(seldon, installation.commands)
 

@@ -2,9 +2,11 @@
 
 from collections.abc import Iterator
 
+from sluice_core.api.backends import BackendType
 from sluice_core.text import format_count
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of, namespace_of
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
+from sluice_operator.kube.rbac import SERVER_TEMPLATE
 
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import CHART_NAME, Installation
@@ -55,13 +57,14 @@ def _check_open(found: list[Plain], installation: Installation) -> CheckResult:
 
 
 def _check_mesh(namespace: str, installation: Installation) -> CheckResult:
-    subject = f"seldon-mesh in {namespace}"
+    is_direct = installation.backend == BackendType.KUBERNETES
+    subject = f"{SERVER_TEMPLATE if is_direct else 'seldon-mesh'} in {namespace}"
     policies = installation.listed("networking.k8s.io/v1", "networkpolicies", namespace=namespace)
     if isinstance(policies, Unknown):
         return RESULT.unknown(subject, policies, installation.commands)
     for one in policies:
         labels = one["spec"].get("podSelector", {}).get("matchLabels", {})
-        if labels.get(CHART_NAME) == "seldon-envoy":
+        if labels.get(CHART_NAME) == (SERVER_TEMPLATE if is_direct else "seldon-envoy"):
             message = f"has the NetworkPolicy {name_of(one)}; the network plug-in must enforce it"
             return RESULT.ok(subject, message)
     message = (

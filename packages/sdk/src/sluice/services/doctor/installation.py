@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from pydantic import BaseModel
+from sluice_core.api.backends import BackendType
 from sluice_core.controller.settings import FILE, MAY_HOLD_PASSWORDS, PREFIX
 from sluice_kube.resources import SELDON_SERVER, Kind
 from sluice_operator.controller.settings import Settings
@@ -103,6 +104,13 @@ class Installation:
         if isinstance(listed, Unknown):
             return listed
         return [one["spec"]["jobTemplate"] for one in listed]
+
+    @property
+    def backend(self) -> str:
+        """The operator's `SLUICE_BACKEND`, or its default if no operator was found."""
+        if isinstance(self.operator, OperatorSettings):
+            return self.operator.setting("backend")
+        return BackendType.SELDON_V2.value
 
     @cached_property
     def server_pods(self) -> list[Plain]:

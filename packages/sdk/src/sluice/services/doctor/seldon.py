@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
+from sluice_core.api.backends import BackendType
 from sluice_kube.resources import (
     MANAGED_BY,
     SELDON_DEPLOYMENT,
@@ -15,6 +16,7 @@ from sluice_operator.seldon.v2_status import FAILED_STATE
 
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import SERVER_NAME, Installation, Listed, OperatorSettings
+from sluice.services.doctor.model_servers import check_model_servers
 from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, ResultFactory
 from sluice.services.doctor.service import Server, ServiceMissing, parse_address, report_missing
@@ -33,7 +35,11 @@ ROUTES = {"resource": "dynamic_route_configs", "mask": "version_info,last_update
 
 
 def check(installation: Installation) -> Iterator[CheckResult]:
-    """Check Seldon Core 2's servers and Envoy, then Sluice's objects in either Seldon version."""
+    """Check the servers of each installed backend, and Sluice's objects in either Seldon."""
+    if installation.backend != BackendType.SELDON_V2:
+        yield from check_model_servers(installation)
+    if installation.backend == BackendType.KUBERNETES:
+        return
     runtimes = installation.listed(RUNTIME.api_version, RUNTIME.plural)
     if isinstance(runtimes, Unknown) and runtimes.no_kind:
         yield RESULT.not_installed("Seldon Core 2", "its CRDs are not installed")

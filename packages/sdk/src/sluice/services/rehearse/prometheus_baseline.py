@@ -22,7 +22,11 @@ from sluice_operator.evidence.prometheus.source import PrometheusCache, Promethe
 
 PERIODS = (timedelta(days=1), timedelta(hours=6), timedelta(hours=1))
 """The lookback periods. Shorter ones are tried if Prometheus has less history."""
-_DIALECTS = {BackendType.SELDON_V2: (SELDON_V2, RUNTIME), BackendType.SELDON_V1: (SELDON_V1,)}
+_DIALECTS = {
+    BackendType.SELDON_V2: (SELDON_V2, RUNTIME),
+    BackendType.SELDON_V1: (SELDON_V1,),
+    BackendType.KUBERNETES: (RUNTIME,),
+}
 _MAX_WINDOWS = 40
 """An upper bound on the windows in a day, at six hours per window."""
 

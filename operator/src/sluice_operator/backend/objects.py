@@ -1,6 +1,6 @@
 """Desired objects, and the changes that make an existing object match them. No I/O.
 
-Seldon also writes to these objects: it adds finalizers and defaults and normalizes values. Fields
+Others also write to these objects: they add finalizers and defaults and normalize values. Fields
 that Sluice does not own are preserved. Fields that it owns are set or removed to match the desired
 object.
 """
@@ -15,7 +15,8 @@ from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_kube.interface import Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, EPOCH_ANNOTATION, MANAGED_BY, Kind, Object
 
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.kube.rbac import SERVER_TEMPLATE
 
 ANNOTATION_PREFIX = "sluice.dev/"
 """The prefix of Sluice's annotations. Any that the desired object lacks are removed."""
@@ -25,6 +26,11 @@ REVISION_ANNOTATION = "sluice.dev/revision"
 """The revision whose package an object serves."""
 UNUSED_ANNOTATION = "sluice.dev/unused-since"
 """When the object became unused and unrouted. It is deleted shortly afterwards."""
+
+TRIED_ANNOTATION = "sluice.dev/tried"
+"""When a model that failed to load was retried."""
+SERVER_LABEL = {"app.kubernetes.io/name": SERVER_TEMPLATE}
+"""Marks the objects of the Kubernetes backend."""
 
 _SUFFIXES: Mapping[str, Decimal] = MappingProxyType(
     {f"{letter}": Decimal(1000) ** power for power, letter in enumerate(("", "k", "M", "G", "T"))}
@@ -55,6 +61,11 @@ class DesiredObject:
     kind: Kind
     name: str
     spec: Plain
+    section: str = "spec"
+    """The field that holds `spec`, which is `data` in a ConfigMap."""
+    replaced: tuple[str, ...] = ()
+    """The fields of `spec` that overwrite the present ones instead of being merged with them."""
+    labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     epoch: int
     fenced: bool = False
@@ -76,7 +87,7 @@ def new_object(
             "name": desired.name,
             **_own_metadata(desired, target),
         },
-        "spec": merge(begun, desired.spec),
+        desired.section: merge(begun, desired.spec),
     }
 
 
@@ -92,12 +103,13 @@ def patched_object(
         "labels": {**(metadata.get("labels") or {}), **ours["labels"]},
         "annotations": annotations,
     }
-    spec = merge(present.get("spec") or {}, desired.spec)
+    spec = merge(present.get(desired.section) or {}, desired.spec)
+    spec |= {key: desired.spec[key] for key in desired.replaced}
     stale = desired.fenced and epoch_of(present) != desired.epoch
-    if not stale and spec == present.get("spec") and _has_metadata(metadata, after):
+    if not stale and spec == present.get(desired.section) and _has_metadata(metadata, after):
         return None
     annotations[EPOCH_ANNOTATION] = str(desired.epoch)
-    return {**present, "metadata": after, "spec": spec}
+    return {**present, "metadata": after, desired.section: spec}
 
 
 def epoch_of(body: Object) -> int:
@@ -122,6 +134,11 @@ def is_ours(body: Object, deployment: str) -> bool:
     labels = body["metadata"].get("labels") or {}
     managed = all(labels.get(key) == value for key, value in MANAGED_BY.items())
     return managed and labels.get(DEPLOYMENT_LABEL) == deployment
+
+
+def is_model_server(body: Object) -> bool:
+    """Return whether the object belongs to the Kubernetes backend."""
+    return bool(SERVER_LABEL.items() <= (body["metadata"].get("labels") or {}).items())
 
 
 def is_terminating(body: Object) -> bool:
@@ -152,12 +169,13 @@ def _merge_fields(present: Mapping[str, Any], wanted: Mapping[str, Any]) -> Plai
 def _same_quantity(present: Any, wanted: Any) -> bool:
     """Return whether two quantities are equal. Seldon rewrites 0.5Gi as 512Mi."""
     try:
-        return present is not None and _parse_quantity(str(present)) == _parse_quantity(str(wanted))
+        return present is not None and parse_quantity(str(present)) == parse_quantity(str(wanted))
     except (InvalidOperation, KeyError):
         return False
 
 
-def _parse_quantity(text: str) -> Decimal:
+def parse_quantity(text: str) -> Decimal:
+    """Parse a Kubernetes quantity, such as `512Mi`."""
     number = text.rstrip("kKMGTim")
     return Decimal(number) * _SUFFIXES[text[len(number) :]]
 
@@ -189,7 +207,7 @@ def _own_metadata(desired: DesiredObject, target: DeploymentTarget) -> Plain:
     }
     annotations = {**desired.annotations, EPOCH_ANNOTATION: str(desired.epoch)}
     return {
-        "labels": {**MANAGED_BY, DEPLOYMENT_LABEL: target.deployment},
+        "labels": {**desired.labels, **MANAGED_BY, DEPLOYMENT_LABEL: target.deployment},
         "annotations": annotations,
         **({"ownerReferences": [owner]} if target.owner_uid else {}),
     }

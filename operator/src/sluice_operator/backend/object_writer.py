@@ -1,11 +1,12 @@
-"""Writes Seldon objects with optimistic concurrency.
+"""Writes a backend's objects with optimistic concurrency.
 
 An existing object is replaced or deleted only at its cached version, so a decision based on an
 older copy causes a conflict. Each response is cached immediately, so no thread decides on a copy
 older than its own write.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from datetime import datetime
 
 from sluice_kube.errors import (
@@ -15,13 +16,14 @@ from sluice_kube.errors import (
     InvalidError,
     KindNotInstalledError,
     NotFoundError,
+    SluiceError,
+    UnavailableError,
 )
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, Kind, Object, name_of
 
-from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.errors import NameTakenError
-from sluice_operator.seldon.objects import (
+from sluice_operator.backend.errors import NameTakenError
+from sluice_operator.backend.objects import (
     UNUSED_ANNOTATION,
     DesiredObject,
     is_ours,
@@ -29,12 +31,23 @@ from sluice_operator.seldon.objects import (
     new_object,
     patched_object,
 )
-from sluice_operator.seldon.prune import SERVER_FINALIZER, Removal
-from sluice_operator.seldon.target import DeploymentTarget
-from sluice_operator.seldon.version import SeldonVersion
+from sluice_operator.backend.observed import Objects
+from sluice_operator.backend.removal import Removal
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.kube.cache import ObjectCache
 
 Write = Callable[[], None]
 NOT_MANAGED = f"!{DEPLOYMENT_LABEL}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Product:
+    """What error messages say about the software that acts on the objects."""
+
+    product: str
+    controllers: str
+    alternative: str
+    """What to do instead of installing it."""
 
 
 class ObjectWriter:
@@ -43,12 +56,12 @@ class ObjectWriter:
     def __init__(
         self,
         target: DeploymentTarget,
-        version: SeldonVersion,
+        product: Product,
         cluster: KubernetesApi,
         store: ObjectCache,
     ) -> None:
         self._target = target
-        self._version = version
+        self._product = product
         self._cluster = cluster
         self._store = store
 
@@ -66,7 +79,7 @@ class ObjectWriter:
         if is_terminating(present):
             raise ConflictError(
                 f"{self._format_name(desired.kind, desired.name)} is still being deleted; if this"
-                " persists, check that Seldon's operator and scheduler are running",
+                f" persists, check that {self._product.controllers} are running",
                 code="ObjectBeingDeleted",
             )
         body = patched_object(present, desired, self._target)
@@ -100,7 +113,7 @@ class ObjectWriter:
         """
         kind, body = removal.kind, removal.body
         if is_terminating(body):
-            self._write_or_refresh(kind, name_of(body), lambda: self._release(kind, body))
+            self._write_or_refresh(kind, name_of(body), lambda: self._release(removal))
             return
         if removal.marked:
             self._write_or_refresh(kind, name_of(body), lambda: self._delete(kind, body))
@@ -131,8 +144,9 @@ class ObjectWriter:
         )
         self._refresh(kind, name_of(body))
 
-    def _release(self, kind: Kind, body: Object) -> None:
-        kept = [one for one in body["metadata"]["finalizers"] if one != SERVER_FINALIZER]
+    def _release(self, removal: Removal) -> None:
+        kind, body = removal.kind, removal.body
+        kept = [one for one in body["metadata"]["finalizers"] if one != removal.finalizer]
         self._cluster.set_finalizers(kind, body, kept)
         self._refresh(kind, name_of(body))
 
@@ -205,7 +219,49 @@ class ObjectWriter:
 
     def _not_installed(self, kind: Kind) -> str:
         return (
-            f"{self._version.product} is not installed: the cluster has no kind {kind.kind} in"
-            f" {kind.api_version}; install its CRDs, or set spec.backend.type to"
-            f" {self._version.other.value}"
+            f"{self._product.product} is not installed: the cluster has no kind {kind.kind} in"
+            f" {kind.api_version}; install its CRDs, or {self._product.alternative}"
+        )
+
+
+def find_present(desired: DesiredObject, objects: Objects) -> Object | None:
+    """Return the cached copy that the desired object was rendered from."""
+    return next((body for body in objects[desired.kind] if name_of(body) == desired.name), None)
+
+
+def run_all(tries: Iterable[Callable[[], object]]) -> list[SluiceError]:
+    """Run every write, even if one fails, and return the errors."""
+    trouble = []
+    for attempt in tries:
+        try:
+            attempt()
+        except SluiceError as error:
+            trouble.append(error)
+    return trouble
+
+
+def raise_worst(trouble: list[SluiceError]) -> None:
+    """Raise the worst error: an unconfirmed write, then other errors, then a conflict."""
+    if trouble:
+        raise min(trouble, key=_severity)
+
+
+def _severity(error: SluiceError) -> int:
+    """Rank an error. A write without a response is first, because it may still take effect."""
+    if isinstance(error, UnavailableError):
+        return 0
+    return 2 if isinstance(error, ConflictError) else 1
+
+
+def reject_stale_epoch(target: DeploymentTarget, kind: Kind, newest: int, epoch: int) -> None:
+    """Prevent an operator that has unknowingly lost the lease from restoring old routing.
+
+    Raises:
+        ConflictError: The traffic object was written for a newer routing.
+    """
+    if newest > epoch:
+        raise ConflictError(
+            f"{target.deployment}: ignored an outdated traffic update (epoch {epoch}, but the"
+            f" {kind.kind} has {newest}); another operator replica wrote a newer one",
+            code="StaleTrafficUpdate",
         )

@@ -1,21 +1,49 @@
-"""Resolves registry model names to URIs that Seldon can fetch.
+"""Resolves registry model names to URIs that model servers can fetch.
 
 A registry may be unavailable, and a revision is immutable. The URI is therefore resolved once, when
 the revision is first deployed, and stored in its object.
 """
 
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 import httpx
-from sluice_core.types import REGISTRY_PREFIX, Revision
+from sluice_core.types import REGISTRY_PREFIX, DesiredTraffic, Revision
+from sluice_kube.errors import SluiceError
 
+from sluice_operator.backend.errors import ModelUnknownError, StorageUnknownError
 from sluice_operator.registry.interface import RegistryError, RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version, to_seldon_uri
-from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
 
 PROXIED_SCHEME = "mlflow-artifacts"
 _MEANWHILE = " (Sluice keeps retrying, and traffic is unchanged)"
+
+
+Resolve = Callable[[Revision], str]
+"""Returns the URI of a model's package. May raise `ModelUnknownError` or `StorageUnknownError`."""
+
+
+def resolve_uris(
+    routing: DesiredTraffic, known: Mapping[str, str], resolve: Resolve
+) -> tuple[dict[str, str], list[SluiceError]]:
+    """Return the known URIs with those of new revisions, and any lookup errors.
+
+    A standby is resolved only between rollouts, so that no rollback waits for the registry.
+    """
+    uris, trouble = dict(known), []
+    if routing.candidate or routing.previous:
+        routing = replace(routing, standby=None)
+    for revision in routing.revisions:
+        if revision.name in uris:
+            continue
+        try:
+            uris[revision.name] = resolve(revision)
+        except SluiceError as error:
+            error.revision = revision.name
+            trouble.append(error)
+    return uris, trouble
 
 
 class ModelUriResolver:
@@ -31,10 +59,10 @@ class ModelUriResolver:
         self.registry = MlflowRegistry(mlflow_url, transport, tracking_url) if mlflow_url else None
 
     def resolve(self, revision: Revision, source: str = "") -> str:
-        """Return a URI for Seldon's storage initializer. A known `source` skips the lookup.
+        """Return a URI to download from. A known `source` skips the lookup.
 
         Raises:
-            ModelUnknownError: The model does not exist, or Seldon cannot access it.
+            ModelUnknownError: The model does not exist, or servers cannot access it.
             StorageUnknownError: The registry did not respond.
         """
         if not revision.uri.startswith(REGISTRY_PREFIX):
@@ -42,9 +70,9 @@ class ModelUriResolver:
         uri = source or self._ask_registry(revision.uri)
         if urlsplit(uri).scheme == PROXIED_SCHEME:
             raise ModelUnknownError(
-                f"model.uri {revision.uri}: Seldon cannot fetch {uri}, because MLflow proxies the"
+                f"model.uri {revision.uri}: servers cannot fetch {uri}, because MLflow proxies the"
                 " artifacts; start the tracking server with --no-serve-artifacts and an artifact"
-                " root that Seldon can reach, for example s3://bucket/path",
+                " root that they can reach, for example s3://bucket/path",
                 code="ProxiedArtifacts",
             )
         return to_seldon_uri(uri)

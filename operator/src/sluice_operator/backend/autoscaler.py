@@ -1,19 +1,37 @@
-"""The metric and status of the HorizontalPodAutoscalers for Seldon Core 1 and 2. No I/O.
+"""The metric and status of the HorizontalPodAutoscalers of all backends. No I/O.
 
 Each revision has an autoscaler, and all of them read the load of the whole deployment. Either the
 candidate or stable can therefore take all traffic at any time.
 """
 
 from collections.abc import Iterable
+from math import ceil
 
+from sluice_core.api.autoscaling import Autoscaling
 from sluice_kube.interface import Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, Object, name_of
 
-from sluice_operator.seldon.observed import ScalingLimit
-from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.backend.observed import ScalingLimit
+from sluice_operator.backend.target import DeploymentTarget
 
 METRIC = "sluice_desired_pods"
 """The external metric, which helm/prometheus computes from the load and the targets."""
+
+
+SCALE_UP = {"type": "Percent", "value": 100, "periodSeconds": 60}
+"""At most double the Pods per minute, because a backlog overstates how many are needed."""
+SCALE_DOWN = {"type": "Pods", "value": 1, "periodSeconds": 15}
+DEFAULT_DELAY_SECONDS = 300
+
+
+def render_behavior(scaling: Autoscaling) -> Plain:
+    """Return how quickly an HPA adds and removes Pods."""
+    delay = scaling.scale_down_delay
+    window = DEFAULT_DELAY_SECONDS if delay is None else ceil(delay.total_seconds())
+    return {
+        "scaleUp": {"policies": [SCALE_UP]},
+        "scaleDown": {"policies": [SCALE_DOWN], "stabilizationWindowSeconds": window},
+    }
 
 
 def render_metric(deployment: str, spare: int = 0) -> Plain:

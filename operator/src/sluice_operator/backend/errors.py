@@ -1,11 +1,11 @@
-"""Errors of the Seldon serving engine.
+"""Errors of the backends.
 
 ServingEngineError
 ├─ RouterError             the router's report cannot be fetched or parsed
 └─ StorageUnknownError     the model registry did not respond
 SpecError
 ├─ NameTakenError          an object that Sluice does not manage has the required name
-└─ ModelUnknownError       the registry has no such model, or Seldon cannot fetch it
+└─ ModelUnknownError       the registry has no such model, or a server cannot fetch it
 """
 
 from sluice_core.errors import ServingEngineError, SpecError
@@ -24,4 +24,4 @@ class NameTakenError(SpecError):
 
 
 class ModelUnknownError(SpecError):
-    """The model does not exist, or Seldon cannot fetch it from its location."""
+    """The model does not exist, or a server cannot fetch it from its location."""

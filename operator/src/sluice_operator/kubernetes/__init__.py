@@ -1,0 +1,1 @@
+"""The `Kubernetes` backend: a Deployment for each revision, behind Sluice's gateway."""

@@ -1,0 +1,106 @@
+"""Derives the state of each revision from its Deployment and Pods. No I/O."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+
+from sluice_base.times import parse_timestamp
+from sluice_core.types import Routes
+from sluice_kube.resources import Object, name_of, namespace_of
+
+from sluice_operator.backend.objects import TRIED_ANNOTATION, annotation, is_terminating
+from sluice_operator.backend.observed import Readiness
+from sluice_operator.backend.pods import find_pod_problems, list_conditions, list_containers
+from sluice_operator.gateway.traffic import is_routed
+from sluice_operator.kubernetes.render import REVISION_LABEL
+from sluice_operator.rollout.engine_failure import find_quota_refusal
+
+CRASH_MEMORY = timedelta(seconds=60)
+"""How long a crash is reported. The server's counters miss the requests that failed meanwhile."""
+MAX_DOWNLOAD_RESTARTS = 2
+"""With Kubernetes' backoff, this outlasts a restart of the object store."""
+SERVER, DOWNLOAD = "model-server", "download"
+"""The containers of the chart's template."""
+_NOT_CRASHES = frozenset({"Completed", "Unknown", "ContainerStatusUnknown"})
+"""The reasons of a requested stop, and of a node that has restarted."""
+
+
+def get_revision(body: Object) -> str:
+    """Return the revision that an object belongs to, or "" for the routes."""
+    return str(body["metadata"]["labels"].get(REVISION_LABEL, ""))
+
+
+def find_readiness(
+    workloads: Mapping[str, Object], pods: Sequence[Object], routes: Routes, now: datetime
+) -> Readiness:
+    """Return the state of the revisions. A new one is ready once all of its replicas are."""
+    ready, failed, waiting = set(), {}, {}
+    for revision, workload in workloads.items():
+        own = [one for one in pods if _is_current(one, workload)]
+        available = (workload.get("status") or {}).get("availableReplicas", 0)
+        is_whole = available >= workload["spec"]["replicas"]
+        if available and (is_whole or is_routed(revision, [routes]) or _was_whole(workload)):
+            ready.add(revision)
+        if failure := next(_find_failures(own, now, is_serving=revision in ready), ""):
+            failed[revision] = failure
+        elif not is_whole:
+            waiting[revision] = describe_shortage(workload, own) or (
+                f"{available} of {workload['spec']['replicas']} Pods of the Deployment"
+                f" {name_of(workload)} are ready; {_format_advice(workload)}"
+            )
+    return Readiness(ready=frozenset(ready), failed=failed, waiting=waiting)
+
+
+def describe_shortage(workload: Object, pods: Sequence[Object]) -> str:
+    """Return what keeps Pods of a Deployment from starting, with the next step, or ""."""
+    own = [one for one in pods if _is_current(one, workload)]
+    problem = next(find_pod_problems(workload, own), "").rstrip(". ")
+    if refusal := find_quota_refusal(problem):
+        return (
+            f"the Deployment {name_of(workload)} cannot create a Pod: {refusal}; raise that"
+            " ResourceQuota, or free up resources in the namespace"
+        )
+    return problem and f"{problem}; {_format_advice(workload)}"
+
+
+def _format_advice(workload: Object) -> str:
+    selector = f"{REVISION_LABEL}={get_revision(workload)}"
+    return f"see `kubectl describe pods -n {namespace_of(workload)} -l {selector}`"
+
+
+def _is_current(pod: Object, workload: Object) -> bool:
+    """Return whether a Pod belongs to the latest try of a revision."""
+    is_latest = annotation(pod, TRIED_ANNOTATION) == annotation(workload, TRIED_ANNOTATION)
+    has_ended = is_terminating(pod) or (pod.get("status") or {}).get("phase") == "Failed"
+    return get_revision(pod) == get_revision(workload) and is_latest and not has_ended
+
+
+def _was_whole(workload: Object) -> bool:
+    return any(one.get("reason") == "NewReplicaSetAvailable" for one in list_conditions(workload))
+
+
+def _find_failures(pods: Sequence[Object], now: datetime, *, is_serving: bool) -> Iterator[str]:
+    containers = [(pod, one) for pod in pods for one in list_containers(pod)]
+    for pod, container in containers:
+        states = (container.get(key, {}).get("terminated") for key in ("state", "lastState"))
+        ended = next(filter(None, states), None)
+        if ended is None or ended.get("reason") in _NOT_CRASHES:
+            continue
+        age = now - (parse_timestamp(ended.get("finishedAt") or "") or now)
+        if container["name"] == SERVER and (age < CRASH_MEMORY or not container.get("started")):
+            yield _describe_exit(pod, SERVER, ended)
+        is_lasting = container.get("restartCount", 0) >= MAX_DOWNLOAD_RESTARTS
+        if container["name"] == DOWNLOAD and is_lasting and not is_serving:
+            yield _describe_exit(pod, DOWNLOAD, ended)
+
+
+def _describe_exit(pod: Object, container: str, ended: Object) -> str:
+    name = name_of(pod)
+    if ended.get("reason") == "OOMKilled":
+        return f"the Pod {name} ran out of memory; raise spec.model.memory"
+    if errors := re.findall(r"^error: (.+)", ended.get("message", ""), re.MULTILINE):
+        return f"Pod {name}: {errors[-1]}"
+    return (
+        f"the Pod {name} crashed with exit code {ended.get('exitCode')}; see `kubectl logs -n"
+        f" {namespace_of(pod)} {name} -c {container} --previous`"
+    )

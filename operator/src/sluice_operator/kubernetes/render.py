@@ -1,0 +1,190 @@
+"""Renders the objects of one revision from the chart's PodTemplate. No I/O.
+
+The template decides the image, the account, the volumes and the privileges. A spec adds only its
+package, a Secret for the download, memory and replicas.
+"""
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from dataclasses import dataclass
+from functools import partial
+
+from sluice_core.api.backends import SERVER_PORT, name_server
+from sluice_core.types import DesiredTraffic, Revision
+from sluice_kube.interface import Plain
+from sluice_kube.resources import (
+    AUTOSCALER,
+    DEPLOYMENT,
+    DEPLOYMENT_LABEL,
+    DISRUPTION_BUDGET,
+    MANAGED_BY,
+    SERVICE,
+    Object,
+)
+
+from sluice_operator.backend.autoscaler import render_behavior, render_metric
+from sluice_operator.backend.objects import (
+    REVISION_ANNOTATION,
+    SERVER_LABEL,
+    STORAGE_ANNOTATION,
+    TRIED_ANNOTATION,
+    DesiredObject,
+    annotation,
+    parse_quantity,
+)
+from sluice_operator.backend.observed import ObservedObjects
+from sluice_operator.backend.revision_settings import choose_secret, follows_spec, retry_annotation
+from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.kube.rbac import SERVER_TEMPLATE
+
+REVISION_LABEL = REVISION_ANNOTATION
+CAPABILITIES_ANNOTATION = "sluice.dev/capabilities"
+TEMPLATE_ANNOTATION = "sluice.dev/template-digest"
+SECRET_ANNOTATION = "sluice.dev/secret"  # noqa: S105 - a name
+MEMORY_ANNOTATION = "sluice.dev/memory"
+CREDENTIALS = "/etc/sluice/credentials"
+MIN_READY_SECONDS = 2
+"""Gives kube-proxy time to add a ready Pod to its Service."""
+
+
+def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, template: Object) -> str:
+    """Return why this backend cannot serve a revision, with the remedy, or ""."""
+    offered = annotation(template, CAPABILITIES_ANNOTATION).split(",")
+    if missing := [one for one in revision.requirements if one not in offered]:
+        return (
+            f"model.requirements: the PodTemplate {SERVER_TEMPLATE} does not offer"
+            f" {', '.join(missing)}; remove it, or add it to `server.capabilities` in the seldon"
+            " chart"
+        )
+    if target.backend.server:
+        return "backend.server: the Kubernetes backend has no Servers; remove this field"
+    if not uri.startswith("s3://"):
+        return (
+            f"model.uri: the Kubernetes backend cannot download {uri}; store the package in an"
+            " S3-compatible bucket, as s3://BUCKET/PATH"
+        )
+    return ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Renderer:
+    """The inputs from which a deployment's objects are rendered."""
+
+    target: DeploymentTarget
+    routing: DesiredTraffic
+    seen: ObservedObjects
+    template: Object
+    workloads: Mapping[str, Object]
+    """The present Deployment of each revision."""
+
+    def render(self, revision: Revision) -> Iterator[DesiredObject]:
+        """Yield the objects of a revision whose URI is known."""
+        name, labels = name_server(revision.name), {**SERVER_LABEL, REVISION_LABEL: revision.name}
+        build = partial(DesiredObject, name=name, labels=labels, epoch=self.routing.epoch)
+        ports = [{"name": "http", "port": SERVER_PORT, "targetPort": "http"}]
+        yield build(kind=SERVICE, spec={"selector": labels, "ports": ports})
+        yield self._render_workload(revision, labels)
+        budget = {"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow"}
+        yield build(kind=DISRUPTION_BUDGET, spec={"selector": {"matchLabels": labels}, **budget})
+        if scaling := self.target.autoscaling:
+            scaled = {"apiVersion": DEPLOYMENT.api_version, "kind": DEPLOYMENT.kind, "name": name}
+            spec = {
+                "scaleTargetRef": scaled,
+                "minReplicas": scaling.min_replicas,
+                "maxReplicas": scaling.max_replicas,
+                "metrics": [render_metric(self.target.deployment)],
+                "behavior": render_behavior(scaling),
+            }
+            yield build(kind=AUTOSCALER, spec=spec)
+
+    def _render_workload(self, revision: Revision, labels: Mapping[str, str]) -> DesiredObject:
+        present, settings = self.workloads.get(revision.name), self._choose_settings(revision)
+        pod = self._render_pod(revision, labels, settings)
+        digest = hashlib.sha256(json.dumps(pod, sort_keys=True).encode()).hexdigest()[:16]
+        is_outdated = present is not None and annotation(present, TEMPLATE_ANNOTATION) != digest
+        return DesiredObject(
+            kind=DEPLOYMENT,
+            name=name_server(revision.name),
+            labels=labels,
+            annotations={**settings, TEMPLATE_ANNOTATION: digest},
+            epoch=self.routing.epoch,
+            replaced=("template",) if is_outdated else (),
+            spec={
+                "replicas": self._count_replicas(revision),
+                "minReadySeconds": MIN_READY_SECONDS,
+                "revisionHistoryLimit": 1,
+                "strategy": {"rollingUpdate": {"maxUnavailable": 0}},
+                "selector": {"matchLabels": labels},
+                "template": pod,
+            },
+        )
+
+    def _choose_settings(self, revision: Revision) -> dict[str, str]:
+        """Return the settings as annotations. The spec's memory and Secret are for its model."""
+        target, routing, seen, name = self.target, self.routing, self.seen, revision.name
+        present = self.workloads.get(name)
+        secret, memory, tried = (
+            annotation(present, key) if present else None
+            for key in (SECRET_ANNOTATION, MEMORY_ANNOTATION, TRIED_ANNOTATION)
+        )
+        if memory is None or follows_spec(target, routing, revision, seen):
+            memory = target.memory
+        settings = {
+            STORAGE_ANNOTATION: seen.uris[name],
+            SECRET_ANNOTATION: choose_secret(target, routing, revision, seen, secret),
+            MEMORY_ANNOTATION: memory,
+            TRIED_ANNOTATION: retry_annotation(routing, revision, name, seen, tried or ""),
+        }
+        return {key: value for key, value in settings.items() if value}
+
+    def _count_replicas(self, revision: Revision) -> int:
+        """Keep the number that a scaler has set. A new revision starts with stable's."""
+        if self.target.replicas:
+            return self.target.replicas
+        stable, scaling = self.routing.stable or revision, self.target.autoscaling
+        like = self.workloads.get(revision.name) or self.workloads.get(stable.name)
+        least = scaling.min_replicas if scaling else 1
+        return max(int(like["spec"]["replicas"]) if like else 0, least)
+
+    def _render_pod(
+        self, revision: Revision, labels: Mapping[str, str], settings: Mapping[str, str]
+    ) -> Plain:
+        target, template = self.target, deepcopy(self.template["template"])
+        spec, metadata = template["spec"], template.get("metadata") or {}
+        download, server = spec["initContainers"][0], spec["containers"][0]
+        options = {
+            "uri": settings[STORAGE_ANNOTATION],
+            "deployment": target.deployment,
+            "revision": revision.name,
+            "digest": revision.digest,
+            "ledger": target.ledger,
+        }
+        if secret := settings.get(SECRET_ANNOTATION):
+            # Kubernetes reports a missing volume only in an event, so the download reports it.
+            volume = {"name": "credentials", "secret": {"secretName": secret, "optional": True}}
+            options["credentials"] = folder = f"{CREDENTIALS}/{secret}"
+            spec["volumes"].append(volume)
+            download["volumeMounts"].append({"name": "credentials", "mountPath": folder})
+        # Kubernetes would replace $(NAME) with a variable, such as the object store's key.
+        download["args"] = [f"--{k}={value.replace('$', '$$')}" for k, value in options.items()]
+        if memory := settings.get(MEMORY_ANNOTATION):
+            _raise_memory(server.setdefault("resources", {}), memory)
+        own = {**labels, **MANAGED_BY, DEPLOYMENT_LABEL: target.deployment}
+        tried = {TRIED_ANNOTATION: settings.get(TRIED_ANNOTATION, "")}
+        return {
+            "metadata": {
+                "labels": metadata.get("labels", {}) | own,
+                "annotations": metadata.get("annotations", {}) | tried,
+            },
+            "spec": spec,
+        }
+
+
+def _raise_memory(resources: Plain, memory: str) -> None:
+    """Never lower the template's amounts, which also cover the server and its requests."""
+    resources.setdefault("requests", {}).setdefault("memory", memory)
+    for amounts in (resources["requests"], resources.get("limits", {})):
+        if "memory" in amounts:
+            amounts["memory"] = max(amounts["memory"], memory, key=parse_quantity)

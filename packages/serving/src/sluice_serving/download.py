@@ -1,0 +1,144 @@
+"""`python -m sluice_serving.download FOLDER` prepares a folder for the launcher.
+
+The Kubernetes backend runs it as an init container, so that the model's own code never sees the
+object store's keys. The server verifies the package afterwards.
+"""
+
+import argparse
+import json
+import shutil
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import boto3
+import yaml
+from boto3.exceptions import Boto3Error
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+from pydantic import BaseModel
+from sluice_base.errors import CodedError
+from sluice_base.masking import hide_passwords
+from sluice_package.digest import MANIFEST
+
+from sluice_serving.asgi.settings import ModelParameters, read_settings
+from sluice_serving.settings import TUNING
+
+PACKAGE, MODEL_SETTINGS = "package", "model-settings.json"
+SERVER = {"host": "0.0.0.0", "http_port": 9000, "metrics_port": 8082}  # noqa: S104 - within its Pod
+_OPTIONS = {
+    "aws_access_key_id": ("AWS_ACCESS_KEY_ID", "access_key_id"),
+    "aws_secret_access_key": ("AWS_SECRET_ACCESS_KEY", "secret_access_key"),
+    "aws_session_token": ("AWS_SESSION_TOKEN", "session_token"),
+    "endpoint_url": ("AWS_ENDPOINT_URL", "endpoint"),
+    "region_name": ("AWS_REGION", "region"),
+}
+"""The key of each client option in a Secret, and in an rclone remote as Seldon Core 2 reads it."""
+
+
+class DownloadError(CodedError):
+    """The package cannot be fetched."""
+
+
+def read_credentials(folder: Path) -> dict[str, str]:
+    """Return the client options in a mounted Secret.
+
+    Raises:
+        DownloadError: The Secret is missing, or has none of them.
+    """
+    given = {one.name: one.read_text(errors="replace") for one in folder.glob("*") if one.is_file()}
+    with suppress(yaml.YAMLError, TypeError, KeyError, ValueError):
+        (remote,) = given.values()
+        given = dict(yaml.safe_load(remote)["parameters"])
+    options = {
+        option: str(given[key]).strip()
+        for option, keys in _OPTIONS.items()
+        for key in keys
+        if given.get(key)
+    }
+    if not options:
+        raise DownloadError(
+            f"the Secret {folder.name} does not exist or has no S3 credentials",
+            hint="give it the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            code="MissingSecret",
+        )
+    return options
+
+
+def download_package(uri: str, folder: Path, options: Mapping[str, str]) -> None:
+    """Replace a folder with the objects below an `s3://` URI.
+
+    Raises:
+        DownloadError: The store refused or did not respond, or there is no package.
+    """
+    shutil.rmtree(folder, ignore_errors=True)  # from an interrupted try
+    try:
+        _copy(_connect(options), uri, folder)
+    except (Boto3Error, BotoCoreError, ClientError, OSError, ValueError) as error:
+        raise DownloadError(
+            f"cannot download {uri}: {hide_passwords(str(error))}",
+            hint="check model.uri, and model.secretName or `packages` in the seldon chart",
+            code="PackageNotDownloaded",
+        ) from error
+
+
+def write_settings(folder: Path, given: Mapping[str, str]) -> None:
+    """Write the launcher's files. The package's own settings can only tune the runtime."""
+    own = folder / PACKAGE / MODEL_SETTINGS
+    extra = read_settings(own, _PackageSettings).parameters.extra if own.exists() else {}
+    extra = {name: value for name, value in extra.items() if name in TUNING} | dict(given)
+    model = {"name": given["deployment"], "parameters": {"uri": PACKAGE, "extra": extra}}
+    (folder / MODEL_SETTINGS).write_text(json.dumps(model))
+    (folder / "settings.json").write_text(json.dumps(SERVER | {"server_name": given["revision"]}))
+
+
+class _PackageSettings(BaseModel):
+    parameters: ModelParameters = ModelParameters()
+
+
+def _connect(options: Mapping[str, str]) -> Any:
+    config = Config(
+        connect_timeout=5,
+        retries={"mode": "standard"},
+        response_checksum_validation="when_required",  # many compatible stores send none
+        ignore_configured_endpoint_urls=bool(options),  # a Secret's keys are for its own store
+    )
+    return boto3.client("s3", config=config, **options)
+
+
+def _copy(client: Any, uri: str, folder: Path) -> None:
+    bucket, _, path = uri.removeprefix("s3://").partition("/")
+    prefix = f"{path.strip('/')}/".lstrip("/")
+    list_pages = partial(client.get_paginator("list_objects_v2").paginate, Bucket=bucket)
+    if not any(list_pages(Prefix=prefix + MANIFEST).search("Contents[].Key")):
+        raise ValueError(f"there is no {MANIFEST}, so this is not a Sluice package")
+    for key in filter(None, list_pages(Prefix=prefix).search("Contents[].Key")):
+        file = (folder / key.removeprefix(prefix)).resolve()
+        if not file.is_relative_to(folder.resolve()):
+            raise ValueError(f"the object {key} leads out of the package")
+        if not key.endswith("/"):  # some stores list folders
+            file.parent.mkdir(parents=True, exist_ok=True)
+            client.download_file(bucket, key, str(file))
+
+
+def main() -> None:
+    """Download the package, or exit with a line that the operator shows in the status."""
+    parser = argparse.ArgumentParser(description="Download a model package for its server.")
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--credentials", type=Path, help="a mounted Secret")
+    for name in ("uri", "deployment", "revision", "digest", "ledger"):
+        parser.add_argument(f"--{name}", required=True)
+    given = vars(parser.parse_args())
+    folder, uri, secret = (given.pop(name) for name in ("folder", "uri", "credentials"))
+    try:
+        download_package(uri, folder / PACKAGE, read_credentials(secret) if secret else {})
+        write_settings(folder, given)
+    except CodedError as error:
+        sys.exit(f"error: {' '.join(str(error).split())}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,171 @@
+"""Both backends on the node: the client contract, moves between them, and ordinary trouble."""
+
+import pytest
+from support.charts.helm import HelmError
+from support.eventually import eventually
+from support.gateway.client_contract import ClientContract, ClientSite
+from support.nodes.load import Load
+from support.stack.backends import HALF, install_cluster
+from support.stack.image_pod import kubectl
+from support.stack.installation import BACKEND, NAMESPACE
+
+pytestmark = pytest.mark.timeout(1500)
+BACKENDS = [BACKEND] if BACKEND else ["SeldonV2", "Kubernetes"]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with install_cluster(tmp_path_factory.mktemp("backends")) as installed:
+        yield installed
+
+
+@pytest.fixture(scope="module")
+def stable(cluster):
+    return cluster.shelf.lay("stable")
+
+
+def list_objects(name, kinds="deployments,services,configmaps,poddisruptionbudgets"):
+    return kubectl(
+        "get", kinds, "-n", NAMESPACE, f"-lsluice.dev/deployment={name}", "-oname"
+    ).split()
+
+
+class TestTrouble:
+    """A candidate on the Kubernetes backend cannot start, while stable serves clients."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def deployed(cls, cluster):
+        with cluster.deployment("2nd-shop", "Kubernetes") as one:
+            yield one
+
+    @pytest.fixture
+    def served(self, deployed, stable):
+        deployed.apply(stable)
+        deployed.until_phase("Healthy")
+        users = deployed.create_users(5)
+        with users.running():
+            yield deployed
+        assert {one.status for one in users.take_answers()} == {200}
+
+    def test_a_package_that_cannot_be_downloaded(self, served):
+        served.apply("s3://mlflow/$(AWS_SECRET_ACCESS_KEY)")
+        message = served.until_phase("RolledBack")["message"]
+        assert "cannot download s3://mlflow/$(AWS_SECRET_ACCESS_KEY)" in message
+        assert "check model.uri" in message
+
+    def test_a_package_with_another_digest(self, served, stable):
+        served.apply(stable, digest=f"sha256:{0:064}")
+        assert f"sha256:{0:064}" in served.until_phase("RolledBack")["message"]
+
+    def test_a_pod_that_cannot_be_scheduled(self, cluster, served):
+        served.apply(cluster.shelf.lay("huge"), memory="900Gi")
+        status = served.until(lambda s: "Insufficient memory" in s["CandidateReady"]["message"])
+        assert "kubectl describe pods" in status["ScalingLimited"]["message"]
+
+    def test_an_exhausted_quota(self, cluster, served):
+        kubectl("create", "quota", "full", "--hard=pods=1", "-n", NAMESPACE)
+        try:
+            served.apply(cluster.shelf.lay("waiting"))
+            status = served.until(lambda s: s["ScalingLimited"]["reason"] == "QuotaExceeded")
+        finally:
+            kubectl("delete", "quota", "full", "-n", NAMESPACE)
+        assert "exceeded quota: full" in status["CandidateReady"]["message"]
+        served.until_weight(50)
+
+    @pytest.mark.extended
+    def test_a_gateway_pod_with_old_routes(self, cluster, served):
+        served.apply(cluster.shelf.lay("outstaying"))
+        candidate = served.until_weight(50)["candidate"]["name"]
+        in_gateway = ("exec", "deployment/sluice-gateway", "-n", NAMESPACE, "--")
+        kubectl(*in_gateway, "mv", "next", "away")
+        try:
+            served.act("abort")
+            status = served.until(
+                lambda s: "Pod sluice-gateway-" in s["TrafficVerified"]["message"]
+            )
+            assert status["phase"] == "RollingBack"
+            assert f"deployment.apps/model-{candidate}" in list_objects(served.name)
+        finally:
+            kubectl(*in_gateway, "mv", "away", "next")
+        served.until_phase("RolledBack")
+
+
+class TestClients(ClientContract):
+    @pytest.fixture(scope="class", params=BACKENDS)
+    @classmethod
+    def site(cls, request, cluster):
+        def deploy(package, policy):
+            cluster.shelf.copy(package, path := f"{served.name}/{package.name}")
+            served.apply(f"s3://mlflow/{path}", policy)
+
+        with cluster.deployment(request.param.lower(), request.param) as served:
+            yield ClientSite(
+                name=served.name,
+                gateway=cluster.gateway,
+                ledger=cluster.ledger,
+                deploy=deploy,
+                read_status=served.read_status,
+                promote=lambda: served.act("promote"),
+            )
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_only_testers_reach_a_preview(cluster, stable, backend):
+    steps = [{"preview": {"testers": ["qa"]}}, *HALF["strategy"]["steps"]]
+
+    def ask(user):
+        path, headers = f"/v2/models/{served.name}/infer", {"x-sluice-user": user}
+        return cluster.gateway.post(path, json={"region": "a"}, headers=headers).json()["revision"]
+
+    with cluster.deployment(f"preview-{backend.lower()}", backend) as served:
+        served.apply(stable)
+        served.until_phase("Healthy")
+        served.apply(
+            cluster.shelf.lay(served.name), HALF | {"strategy": HALF["strategy"] | {"steps": steps}}
+        )
+        status = served.until(lambda s: s.get("preview", {}).get("stage") == "Open")
+        assert ask("qa") == status["candidate"]["name"]
+        assert {ask(f"user-{number}") for number in range(20)} == {status["stable"]["name"]}
+
+
+def test_a_move_there_and_back_waits_for_the_rollout_and_loses_nothing(
+    cluster, stable, record_property
+):
+    def move(backend, uri, reason):
+        served.backend = {"type": backend}
+        served.apply(uri)
+        return served.until(lambda status: status["BackendReady"]["reason"] == reason)
+
+    def assert_needed(backend):
+        with pytest.raises(HelmError, match="would remove the backend of the ModelDeployment"):
+            cluster.stack.install(f"--set=global.backend={backend}", "--dry-run=server")
+
+    with cluster.deployment("moving", "SeldonV2") as served:
+        served.apply(stable)
+        served.until_phase("Healthy")
+        load = Load(stack=cluster.stack, users=served.create_users(), ledger=cluster.ledger)
+        served.apply(candidate := cluster.shelf.lay("next"))
+        with load.running():
+            served.until_weight(50)
+            assert move("Kubernetes", candidate, "RolloutInProgress")["backend"] == "SeldonV2"
+            assert list_objects(served.name) == []
+            assert_needed("Kubernetes")
+            there = move("Kubernetes", stable, "Kubernetes")
+            assert list_objects(served.name, "models,experiments") == []
+            assert_needed("SeldonV2")
+            back = move("SeldonV2", stable, "SeldonV2")
+    assert (back["history"], list_objects(served.name)) == (there["history"], [])
+    assert {"x-sluice-route", "x-seldon-route"} <= {
+        name for one in load.answers for name in one.headers
+    }
+    figures = load.summarize()
+    record_property("requests", figures["requests"])
+    assert (figures["failures"], figures["lost labels"], figures["lost predictions"]) == ({}, 0, 0)
+
+
+def test_deleted_deployments_leave_no_objects(cluster):
+    kinds = "deployments,services,configmaps,poddisruptionbudgets"
+    eventually(lambda: not kubectl("get", "modeldeployments", "-n", NAMESPACE, "-oname"), every=1)
+    assert kubectl("get", kinds, "-n", NAMESPACE, "-lsluice.dev/deployment", "-oname") == ""
