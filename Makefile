@@ -214,7 +214,7 @@ control-plane: ## Install the API server that tests start, unless KUBEBUILDER_AS
 helm: ## Install Helm 3 and 4, which tests use to render and install the charts
 	tools/node/node build helm helm4
 
-kind-up: $(if $(filter Linux,$(shell uname)),.venv/.synced) ## Create a kind cluster with the whole stack; needs Docker, kind, kubectl and helm; KUBEFLOW=false omits Kubeflow
+kind-up: .venv/.synced ## Create a kind cluster with the whole stack; needs Docker, kind, kubectl and helm; KUBEFLOW=false omits Kubeflow, and BACKEND=Kubernetes omits Seldon
 	sh helm/kind/up.sh
 
 stack-up: .venv/.synced $(PARTS) ## Like kind-up, but on the local node, without Docker (needs root, Go and Debian)

@@ -6,18 +6,19 @@ cd "$(dirname "$0")/../.."
 flags="-n sluice $1"
 shift
 sluice=${SLUICE:-.venv/bin/sluice}
+command -v "$sluice" >/dev/null || {
+    echo "$0: $sluice is missing, so the installation cannot be checked; run 'make kind-up', or set SLUICE to the CLI" >&2
+    exit 1
+}
 
 # Helm warns about each symbolic link in the checkout, so its output is shown only after a failure.
 echo "installing the Helm release sluice"
 output=$(helm upgrade --install sluice helm/sluice --namespace sluice --values helm/sluice/values-kind.yaml \
-    --set global.missingStorageClass=Fail "$@" 2>&1) || {
+    --create-namespace --set global.missingStorageClass=Fail "$@" 2>&1) || {
     echo "$output" | grep -v 'found symbolic link' >&2
     exit 1
 }
-if ! command -v "$sluice" >/dev/null; then # the CLI needs Linux
-    kubectl wait --namespace sluice --for=condition=Available deployment --all --timeout=20m
-    exec helm get notes sluice --namespace sluice
-fi
+# Helm's --wait would miss Seldon's scheduler and model servers, which Seldon's operator creates later.
 "$sluice" doctor --namespace sluice --wait 20m --only release --only storage --only seldon
 cat <<TEXT
 

@@ -2,8 +2,10 @@
 # Create a kind cluster and install Seldon Core 2 and Sluice in the namespace sluice. The script is safe to rerun after
 # a failure, and keeps an existing cluster's data. It requires docker, helm, and kind and kubectl in the versions below.
 # KUBEFLOW=false omits Kubeflow Pipelines. That is the default on Arm, where its metadata store has no image.
+# BACKEND=Kubernetes omits Seldon Core.
 set -eu
 cd "$(dirname "$0")/../.."
+. helm/kind/backend.sh
 kind=0.30.0
 kubectl=1.34.4
 seldon=2.6.0
@@ -35,7 +37,8 @@ cpus=$(docker info --format '{{.NCPU}}')
 [ "${cpus:-3}" -ge 3 ] || fail "Docker has $cpus CPUs, which cannot hold all Pods; give it 4, or use 'make stack-up'"
 case $(uname -m) in
     arm64 | aarch64)
-        echo "helm/kind/up.sh: warning: Seldon Core $seldon has only amd64 images, which need emulation here" >&2
+        [ "$BACKEND" != SeldonV2 ] ||
+            echo "helm/kind/up.sh: warning: Seldon Core $seldon has only amd64 images, which need emulation here" >&2
         kubeflow=${KUBEFLOW:-false}
         ;;
     *) kubeflow=${KUBEFLOW:-true} ;;
@@ -66,9 +69,11 @@ if $existed; then # the tags are unchanged, so Kubernetes would keep the old Pod
         --selector 'app.kubernetes.io/part-of=sluice,app.kubernetes.io/name notin (seldon-scheduler,seldon-envoy)'
     kubectl delete pod --namespace sluice --selector seldon-server-name --wait=false
 fi
-helm upgrade --install seldon-core-v2-crds seldon-core-v2-crds --repo "$charts" --version "$seldon" \
-    --namespace sluice --create-namespace
-helm upgrade --install seldon-core-v2-setup seldon-core-v2-setup --repo "$charts" --version "$seldon" \
-    --namespace sluice --values helm/seldon/official/setup.values.yaml \
-    --values helm/kind/seldon-setup.values.yaml
-sh helm/kind/install.sh "--context kind-sluice" --set "kfp.enabled=$kubeflow"
+if [ "$BACKEND" = SeldonV2 ]; then
+    helm upgrade --install seldon-core-v2-crds seldon-core-v2-crds --repo "$charts" --version "$seldon" \
+        --namespace sluice --create-namespace
+    helm upgrade --install seldon-core-v2-setup seldon-core-v2-setup --repo "$charts" --version "$seldon" \
+        --namespace sluice --values helm/seldon/official/setup.values.yaml \
+        --values helm/kind/seldon-setup.values.yaml
+fi
+sh helm/kind/install.sh "--context kind-sluice" --set "kfp.enabled=$kubeflow" "$@"

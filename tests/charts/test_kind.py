@@ -7,11 +7,13 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import yaml
 from support.charts.helm import CHARTS, pods, profile, rendered
+from support.ci.linters import find_actionlint
 from support.house import ROOT
 from support.kube.control_plane import kubernetes_version
 
@@ -126,12 +128,12 @@ def write(path: Path, answers: str) -> None:
 
 
 def brought_up(
-    shelf: Path, **variables: str
+    shelf: Path, script: Path = SCRIPT, **variables: str
 ) -> tuple["subprocess.CompletedProcess[str]", list[str]]:
     """Run the script and return its result and the calls that it made."""
     record, programs = shelf / "record", {"MAKE": "make", "SLUICE": "sluice"}
     done = subprocess.run(
-        [shelf / "sh", str(SCRIPT)],
+        [shelf / "sh", str(script)],
         env=os.environ | {"PATH": str(shelf), "RECORD": str(record)} | programs | variables,
         capture_output=True,
         text=True,
@@ -229,3 +231,69 @@ def test_a_missing_program_is_reported(shelf: Path) -> None:
     done, asked = brought_up(shelf)
     assert "kind is missing; install it and put it on PATH" in done.stderr
     assert (done.returncode, asked) == (1, [])
+
+
+@pytest.fixture(params=["kind-up", "stack-up"])
+def script(request, shelf: Path) -> Path:
+    """Each script that installs the profile. `stack-up` is a copy whose node is a stub."""
+    if request.param == "kind-up":
+        return SCRIPT
+    tools = shelf / "checkout" / "tools"
+    (tools / "node").mkdir(parents=True)
+    write(tools / "node" / "node", f"*) echo {shelf} ;;")
+    shutil.copytree(SCRIPT.parent, tools.parent / "helm" / "kind")
+    return Path(shutil.copy(ROOT / "tools" / "stack-up.sh", tools))
+
+
+def test_the_kubernetes_backend_installs_nothing_of_seldon(shelf: Path, script: Path) -> None:
+    done, (*before, install, _) = brought_up(shelf, script, BACKEND="Kubernetes")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert [one for one in (*before, install) if "seldon" in one or "crds" in one] == []
+    assert {"global.backend=Kubernetes", "--create-namespace"} <= set(install.split())
+
+
+@pytest.mark.parametrize("backend", ["", "SeldonV2"])
+def test_the_default_backend_installs_seldon_and_passes_no_value(shelf, script, backend) -> None:
+    *_, seldon, install, _ = brought_up(shelf, script, BACKEND=backend)[1]
+    assert "seldon" in seldon
+    assert "global.backend" not in install
+
+
+def test_an_unknown_backend_is_reported_before_anything_runs(shelf: Path, script: Path) -> None:
+    done, asked = brought_up(shelf, script, BACKEND="k8s")
+    assert (done.returncode, asked) == (1, [])
+    assert "SeldonV2 or Kubernetes" in done.stderr
+
+
+def test_an_installation_that_cannot_be_checked_fails(shelf: Path) -> None:
+    (shelf / "sluice").unlink()
+    done, _ = brought_up(shelf)
+    assert (done.returncode, "SLUICE" in done.stderr) == (1, True)
+
+
+def test_the_cli_is_installed_on_macos(tmp_path: Path) -> None:
+    write(tmp_path / "uname", "*) echo Darwin ;;")
+    command = ["make", "--dry-run", "--always-make", "kind-up"]
+    env = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "RECORD": os.devnull}
+    assert "uv sync" in subprocess.check_output(command, cwd=ROOT, env=env, text=True)
+
+
+@pytest.mark.parametrize("file", ["seldon/official/setup", "kind/seldon-setup"])
+def test_seldons_sidecars_have_room_for_large_packages_and_requests(file: str) -> None:
+    server = yaml.safe_load((CHARTS / f"{file}.values.yaml").read_text())["serverConfig"]
+    assert server["agent"]["resources"]["memory"] == "1Gi"
+    assert server["rclone"]["resources"] == {"cpu": "100m", "memory": "256Mi"}
+
+
+def test_the_workflow_runs_the_quickstart_with_each_backend() -> None:
+    job = yaml.safe_load((ROOT / ".github/workflows/kind.yaml").read_text())["jobs"]["demo"]
+    assert job["strategy"]["matrix"] == {"backend": ["SeldonV2", "Kubernetes"]}
+    commands = {"make kind-up BACKEND=${{ matrix.backend }}", ".venv/bin/sluice demo -n sluice"}
+    assert commands <= {step.get("run") for step in job["steps"]}
+
+
+def test_actionlint_and_shellcheck_accept_every_workflow() -> None:
+    env = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}  # has shellcheck
+    command = [find_actionlint(), *(ROOT / ".github" / "workflows").iterdir()]
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")

@@ -16,6 +16,13 @@ serverConfig:
     runAsUser: 65532
     runAsGroup: 65532
     runAsNonRoot: true
+  # Seldon's chart uses each `memory` as both the request and the limit.
+  agent:
+    # The agent buffers whole request bodies, which takes about 256 MiB for each concurrent request of 64 MiB.
+    resources: {cpu: 200m, memory: 1Gi}
+  rclone:
+    # Two concurrent downloads of a 120 MiB package take 84 MiB. The CPU request is rclone's share of a busy node.
+    resources: {cpu: 100m, memory: 256Mi}
   mlserver:
     image:
       registry: docker.io/library
