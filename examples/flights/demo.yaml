@@ -22,7 +22,7 @@ acts:
   project: sluice-v2.yaml
   deployment: rollouts/v2.yaml
   outcome: Promoted
-  limit_seconds: 240
+  limit_seconds: 600
 - name: v3
   story: trained without one of the three airports; fails on its flights
   project: sluice-v3.yaml

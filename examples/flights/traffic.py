@@ -1,4 +1,4 @@
-"""Writes the demo's traffic to `raw/traffic.parquet`: one request for each flight of late June.
+"""Writes the demo's traffic to `raw/traffic.parquet`: one request for each flight of six weeks.
 
 Besides the inputs of the models, each row has `request_id`, the time of the request (scheduled
 departure), the label, and the time at which it became known (landing); a cancelled flight never
@@ -10,7 +10,7 @@ from pathlib import Path
 import pandas as pd
 
 RAW = Path(__file__).parent / "raw"
-FIRST, AFTER = "2013-06-10", "2013-07-01"
+FIRST, AFTER = "2013-06-10", "2013-07-22"
 LATE_MINUTES = 15
 TAXI = pd.Timedelta(minutes=20)
 """From the gate to the runway and back, together; the tables have only the time in the air."""

@@ -12,16 +12,16 @@ spec:
     steps:
     # shadow: users get only stable's predictions, and labels arrive when the flights land
     - mirror: {percent: 100}
-    - analysis: {gates: [better], maxDuration: 100s, onInconclusive: Rollback}
+    - analysis: {gates: [better], maxDuration: 5m, onInconclusive: Rollback}
     - mirror: {percent: 0}
     # canary
     - setWeight: 25
-    - analysis: {gates: [slo], minDuration: 5s, maxDuration: 60s}
+    - analysis: {gates: [slo], minDuration: 5s, maxDuration: 3m}
     - setWeight: 50
-    - analysis: {gates: [slo], minDuration: 5s, maxDuration: 60s}
+    - analysis: {gates: [slo], minDuration: 5s, maxDuration: 3m}
   gates:
   # the candidate must be proven better than stable on the same flights: margin 0 allows no loss
-  # by: [] turns segments off, because 100 seconds give too few labels for each carrier
+  # by: [] turns segments off, because a few minutes give too few labels for each carrier
   - {name: better, metric: Accuracy, comparison: Paired, role: Objective, margin: "0", by: []}
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "2"}
   # confirmBursts: false keeps the demo short; by default, the promotion waits for 700 requests

@@ -8,9 +8,9 @@ spec:
     type: Canary
     steps:
     - setWeight: 10
-    - analysis: {gates: [slo], minDuration: 20s, maxDuration: 60s}
+    - analysis: {gates: [slo], minDuration: 20s, maxDuration: 3m}
     - setWeight: 50
-    - analysis: {gates: [slo], minDuration: 20s, maxDuration: 60s}
+    - analysis: {gates: [slo], minDuration: 20s, maxDuration: 3m}
   gates:
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "2"}
   - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.05"}

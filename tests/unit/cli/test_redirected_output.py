@@ -34,15 +34,15 @@ def run_rollouts(tmp_path, monkeypatch):
         laptop.wants("v2", FAILING)
         for phase in (Phase.PREPARING, Phase.PROGRESSING):
             laptop.until(phase)
-            update()
-            update()
+            update(laptop.status)
+            update(laptop.status)
         laptop.until(Phase.ROLLED_BACK)
         attempt = laptop.status.history[-1]
         return rollout.FinishedRollout(act=planned, attempt=attempt, began=0, ended=1, replay=())
 
     monkeypatch.setattr(display, "run_rollout", simulate)
     scenario = DemoScenario.model_construct(deployment=NAME, acts=(act(),))
-    generator = SimpleNamespace(responses=[answer(1.0)], labels=0, exhausted=False)
+    generator = SimpleNamespace(responses=[answer(1.0)], labels=0, exhausted=False, failure=None)
     series = display.RolloutSeries(
         scenario=scenario, folder=tmp_path, site=laptop.home, generator=generator
     )

@@ -106,7 +106,7 @@ def _rollouts_table(series: RolloutSeries) -> Table:
             style = "bold green" if outcome == "Promoted" else "bold red"
             table.add_row(act.name, act.story, Text(outcome, style))
         else:
-            now = number == len(finished)
+            now = number == len(finished) and all(one.is_expected for one in finished)
             table.add_row(act.name, act.story, Text("running" if now else "", "bold cyan"))
     return table
 

@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+from dataclasses import replace
 from datetime import date
 from pathlib import Path
 from types import SimpleNamespace
@@ -158,3 +159,28 @@ def test_a_stopped_generator_sends_no_more_requests_and_awaits_pending_responses
         one.stop()
         assert len(one.responses) == len(server.asked) < 100_000
     assert not one.exhausted
+
+
+def test_a_response_may_arrive_while_labels_are_collected(ledger):
+    generator = crowd(ledger, "", iter(()))
+    first, *arriving = requests(3)
+
+    class Interrupted(float):
+        """A time whose comparison is interrupted by the thread that receives responses."""
+
+        def __le__(self, other):
+            generator._unlabelled.extend(arriving)
+            return True
+
+    generator._unlabelled.append(replace(first, known=Interrupted()))
+    generator._submit_labels()
+    assert (generator.labels, list(generator._unlabelled)) == (1, arriving)
+
+
+def test_a_crash_while_submitting_labels_stops_the_generator():
+    broken = SimpleNamespace(append_labels=lambda _: 1 / 0)
+    with answering(lambda asked: (200, "a")) as server:
+        generator = crowd(broken, server.url, requests(100_000), per_second=5)
+        with generator.run():
+            eventually(lambda: generator.failure)
+    assert isinstance(generator.failure, ZeroDivisionError)

@@ -14,7 +14,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice.services.demo.display import Display
 from sluice.services.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
 from sluice.services.demo.requests import Request, build_requests
-from sluice.services.demo.rollout import run_rollout
+from sluice.services.demo.rollout import deploy_first_model
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite
 from sluice.services.installation.cluster_services import ClusterServices
@@ -68,11 +68,7 @@ class ClusterDemo:
         """
         opening = self._scenario.opening
         self._display.show_heading(f"deploy {opening.name}: {opening.story}")
-        attempt = run_rollout(self.site, opening, folder / opening.deployment, lambda: None).attempt
-        if attempt.outcome.value != opening.outcome:
-            raise ExternalError(
-                f"{opening.name} was not deployed: {attempt.cause}", code="UnexpectedOutcome"
-            )
+        attempt = deploy_first_model(self.site, opening, folder)
         self._request_prediction(next(self._build_requests(folder)))
         seconds = round(time.monotonic() - self._began, 1)
         self._display.show_line(

@@ -3,13 +3,15 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
 from sluice_kube.errors import ExternalError
+from sluice_operator.rollout.status import Status
 
 from sluice.services.demo.load_generator import LoadGenerator
-from sluice.services.demo.rollout import FinishedRollout, run_rollout
+from sluice.services.demo.rollout import FinishedRollout, is_paused_by_outage, run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
 from sluice.services.installation.target import Target
@@ -29,24 +31,40 @@ class RolloutSeries:
     def run(
         self, watch: Callable[[ScenarioRollout], AbstractContextManager[Callable[[], None]]]
     ) -> None:
-        """Roll out each candidate. `watch` yields the function that is called after each poll.
+        """Roll out each candidate, until one has an unexpected outcome.
+
+        `watch` yields the function that is called after each poll.
 
         Raises:
-            ExternalError: The traffic ended before the last rollout.
+            ExternalError: The traffic ended or failed before the last rollout.
         """
         for act in self.scenario.acts:
             with watch(act) as update:
                 if act.traffic_from is not None:
                     self.generator.skip_to(act.traffic_from)
+                poll = partial(self._poll, update)
                 self.finished.append(
-                    run_rollout(self.site, act, self.folder / act.deployment, update)
+                    run_rollout(self.site, act, self.folder / act.deployment, poll)
                 )
-                if self.generator.exhausted:
-                    raise ExternalError(
-                        f"{self.scenario.traffic.file}: the traffic ended before the demo",
-                        hint="add rows, or lower traffic.per_second in demo.yaml",
-                        code="TooFewRows",
-                    )
+            if not self.finished[-1].is_expected:
+                return
+
+    def _poll(self, update: Callable[[], None], status: Status) -> None:
+        if error := self.generator.failure:
+            raise ExternalError(
+                f"the demo's traffic has stopped: {error!r}",
+                hint=f"check {self.scenario.traffic.file}, and run the demo again",
+                code="PredictionFailed",
+            ) from error
+        if self.generator.exhausted:
+            raise ExternalError(
+                f"{self.scenario.traffic.file}: the traffic ended before the demo:"
+                f" {status.shown_phase}, {status.message}",
+                hint="add rows, or lower traffic.per_second in demo.yaml",
+                code="TooFewRows",
+            )
+        self.generator.is_slowed = is_paused_by_outage(status)
+        update()
 
     def read_view(self) -> RolloutView:
         """Return the current state of the deployment, which is already serving."""

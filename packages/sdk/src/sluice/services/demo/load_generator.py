@@ -26,11 +26,14 @@ from sluice.services.demo.scenario import Traffic
 ROUTE_HEADER = "x-sluice-route"
 SELDON_ROUTE = "x-seldon-route"
 """Users do not send this header back, because Seldon returns 404 once its rollout has ended."""
-TIMEOUT_SECONDS = 10.0
+TIMEOUT_SECONDS = 30.0
+"""Longer than the model server's timeout, so that a slow request is not cancelled."""
 LABEL_INTERVAL_SECONDS = 0.25
 """How often newly available labels are submitted."""
-MAX_IN_FLIGHT = 64
-"""The limit on concurrent requests. More would only add load to an overloaded machine."""
+MAX_IN_FLIGHT = 16
+"""The limit on concurrent requests. On a busy machine, more would only wait until they time out."""
+SLOWDOWN = 10
+"""The factor by which a slowed generator reduces its rate."""
 MAX_LAG_SECONDS = 1.0
 """The generator does not catch up on a backlog longer than this."""
 
@@ -74,6 +77,10 @@ class LoadGenerator:
     label_errors: int = 0
     exhausted: bool = False
     """The table has no more rows."""
+    is_slowed: bool = False
+    """Saves rows while the rollout cannot use them."""
+    failure: Exception | None = None
+    """The error that has stopped the generator."""
     replay_time: float = 0.0
     _skip_before: float = -math.inf
     _unlabelled: deque[Request] = field(default_factory=deque)
@@ -85,7 +92,7 @@ class LoadGenerator:
     def start(self) -> None:
         """Start sending requests from a daemon thread, which does not delay the program's exit."""
         self._thread = threading.Thread(
-            target=lambda: asyncio.run(self._run()), name="load-generator", daemon=True
+            target=self._run_in_thread, name="load-generator", daemon=True
         )
         self._thread.start()
 
@@ -109,6 +116,12 @@ class LoadGenerator:
         """Skip the rows before a day (UTC)."""
         self._skip_before = datetime(day.year, day.month, day.day, tzinfo=UTC).timestamp()
 
+    def _run_in_thread(self) -> None:
+        try:
+            asyncio.run(self._run())
+        except* Exception as errors:  # noqa: BLE001 - the main thread reports it
+            self.failure = errors.exceptions[0]
+
     async def _run(self) -> None:
         # After a stall, httpcore can close an expired connection that a request has started to use.
         limits = httpx.Limits(
@@ -117,11 +130,10 @@ class LoadGenerator:
         async with httpx.AsyncClient(
             timeout=TIMEOUT_SECONDS, limits=limits, trust_env=False
         ) as client:
-            labelling = asyncio.create_task(self._submit_labels_regularly())
-            async with asyncio.TaskGroup() as open_requests:
-                await self._send_at_rate(client, open_requests)
-            self._stop.set()
-            await labelling
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._submit_labels_regularly())
+                await self._send_at_rate(client, tasks)
+                self._stop.set()
             self._submit_labels()
 
     async def _send_at_rate(self, client: httpx.AsyncClient, tasks: asyncio.TaskGroup) -> None:
@@ -137,7 +149,8 @@ class LoadGenerator:
             self.replay_time = request.asked
             task = tasks.create_task(self._send(client, request))
             task.add_done_callback(lambda _: waiting.release())
-            due = max(due + 1 / self.plan.per_second, time.monotonic() - MAX_LAG_SECONDS)
+            interval = (SLOWDOWN if self.is_slowed else 1) / self.plan.per_second
+            due = max(due + interval, time.monotonic() - MAX_LAG_SECONDS)
         self.exhausted = True
 
     async def _send(self, client: httpx.AsyncClient, request: Request) -> None:

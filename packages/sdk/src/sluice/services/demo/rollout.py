@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sluice_core.api.load import load
-from sluice_core.phase import IDLE_PHASES
+from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_kube.errors import ExternalError
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Attempt
+from sluice_operator.rollout.status import CONCERN_PAUSES, Attempt, PauseReason, Status
 
 from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.demo.site import Site, locate_logs
@@ -18,6 +18,16 @@ from sluice.services.demo.site import Site, locate_logs
 POLL_SECONDS = 0.2
 RECORD_SECONDS = 60.0
 """How long the record may lag behind the status, which is written first."""
+OUTAGE_SECONDS = 600.0
+"""How much time in pauses for outages does not count towards a rollout's timeout."""
+_PAUSES_WITHOUT_OUTAGE = CONCERN_PAUSES | {
+    PauseReason.MANUAL,
+    PauseReason.STEP,
+    PauseReason.INCONCLUSIVE,
+    PauseReason.UNPROVEN,
+    PauseReason.UNAPPROVED,
+    PauseReason.INCOMPATIBLE,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,33 +42,80 @@ class FinishedRollout:
     replay: Sequence[ReplayedDecision]
     """Every decision of the attempt, replayed."""
 
+    @property
+    def is_expected(self) -> bool:
+        """Whether the rollout has the outcome that the scenario specifies."""
+        return self.attempt.outcome.value == self.act.outcome
+
+    def check_outcome(self, hint: str) -> None:
+        """Stop the demo after an unexpected outcome, because later rollouts depend on this one.
+
+        Raises:
+            ExternalError: The outcome is unexpected. The message gives its cause.
+        """
+        if not self.is_expected:
+            raise ExternalError(
+                f"{self.act.name}: the demo stopped, because the rollout ended as"
+                f" {self.attempt.outcome.value} instead of {self.act.outcome}:"
+                f" {self.attempt.cause}",
+                hint=hint,
+                code="UnexpectedOutcome",
+            )
+
+
+def is_paused_by_outage(status: Status) -> bool:
+    """Return whether the rollout waits for a component to recover."""
+    return status.pause is not None and status.pause.reason not in _PAUSES_WITHOUT_OUTAGE
+
+
+def deploy_first_model(site: Site, act: ScenarioRollout, folder: Path) -> Attempt:
+    """Roll out the first model, which needs no traffic.
+
+    Raises:
+        ExternalError: The model was not deployed.
+    """
+    finished = run_rollout(site, act, folder / act.deployment, lambda _: None)
+    finished.check_outcome(f"see {locate_logs(site)}")
+    return finished.attempt
+
 
 def run_rollout(
-    site: Site, act: ScenarioRollout, deployment: Path, meanwhile: Callable[[], None]
+    site: Site, act: ScenarioRollout, deployment: Path, meanwhile: Callable[[Status], None]
 ) -> FinishedRollout:
     """Apply the deployment, and wait until its rollout ends.
 
     Raises:
-        ExternalError: The rollout timed out. The message gives its status.
+        ExternalError: The rollout timed out, or a first model failed. The message gives its status.
     """
     wanted = load(deployment)
     name = wanted.metadata.name
     revision = build_revision(name, wanted.spec)
     began = time.time()
     site.apply(wanted)
+    polled, paused = time.monotonic(), 0.0
+    deadline = polled + act.limit_seconds
     while True:
+        previous, polled = polled, time.monotonic()
         status = site.status(name)
         mine = [past for past in status.history if past.revision.name == revision.name]
-        if mine and status.phase in IDLE_PHASES:
+        if is_paused_by_outage(status):
+            paused += polled - previous
+        elif mine and status.phase in IDLE_PHASES:
             break
-        if time.time() - began > act.limit_seconds:
+        if status.phase is Phase.FAILED:  # this leaves no attempt in the history
+            raise ExternalError(
+                f"{act.name} was not deployed: {status.message}",
+                hint=f"see {locate_logs(site)}",
+                code="UnexpectedOutcome",
+            )
+        if polled > deadline + min(paused, OUTAGE_SECONDS):
             raise ExternalError(
                 f"{act.name}: the rollout did not finish within {act.limit_seconds:.0f} s:"
                 f" {status.shown_phase}, {status.message}",
                 hint=f"see {locate_logs(site)}",
                 code="RolloutTimeout",
             )
-        meanwhile()
+        meanwhile(status)
         time.sleep(POLL_SECONDS)
     return FinishedRollout(
         act=act,

@@ -7,7 +7,6 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_package.atomic_write import write_text_atomically
@@ -15,7 +14,7 @@ from sluice_package.atomic_write import write_text_atomically
 from sluice.services.demo.display import Display, RolloutSeries
 from sluice.services.demo.load_generator import LoadGenerator
 from sluice.services.demo.requests import build_requests
-from sluice.services.demo.rollout import run_rollout
+from sluice.services.demo.rollout import deploy_first_model
 from sluice.services.demo.scenario import DemoScenario
 from sluice.services.demo.summary import build_summary
 from sluice.services.demo.workspace import (
@@ -56,7 +55,7 @@ def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
     )
     display.show_line(f"to open the console again: {reopen}")
     display.show_line(f"to serve its model again: {resume}")
-    _check_outcomes(summary)
+    _check_last_outcome(series, target, out)
 
 
 def run_cluster_demo(
@@ -89,16 +88,12 @@ def run_cluster_demo(
         summary = build_summary(time.time() - began, generator.responses, series.finished) | facts
         _write_reports(summary, series, out, display)
     demo.show_next_steps()
-    _check_outcomes(summary)
+    _check_last_outcome(series, target, out)
 
 
-def _check_outcomes(summary: dict[str, Any]) -> None:
-    if any(rollout["outcome"] != rollout["expected"] for rollout in summary["rollouts"]):
-        raise ExternalError(
-            "a rollout did not have the outcome that demo.yaml expects",
-            hint="see the table above",
-            code="UnexpectedOutcome",
-        )
+def _check_last_outcome(series: RolloutSeries, target: Target, out: Path) -> None:
+    explain = target.format_command("rollout", "explain", series.scenario.deployment)
+    series.finished[-1].check_outcome(f"see {out / 'report.html'}, or run `{explain}`")
 
 
 @contextmanager
@@ -108,7 +103,7 @@ def _serve_first_model(
     """Start a local installation that serves the first model, and a load generator."""
     home = Home(root=out / "home")
     with child_server(home, port, workspace=out / "workspace"):
-        run_rollout(home, scenario.opening, folder / scenario.opening.deployment, lambda: None)
+        deploy_first_model(home, scenario.opening, folder)
         generator = LoadGenerator(
             url=f"http://127.0.0.1:{port}/v2/models/{scenario.deployment}/infer",
             plan=scenario.traffic,

@@ -50,8 +50,8 @@ class ScenarioRollout(BaseModel):
     """The ModelDeployment that deploys it."""
     outcome: str
     """The expected outcome of the rollout."""
-    limit_seconds: Annotated[float, Field(gt=0)] = 120
-    """The timeout for the rollout."""
+    limit_seconds: Annotated[float, Field(gt=0)] = 360
+    """The timeout for the rollout. A pause for an outage extends it."""
     traffic_from: date | None = None
     """The day (UTC) that the traffic skips to. It makes the rows that this rollout sees independent
     of how long the earlier rollouts took."""
