@@ -13,7 +13,7 @@ from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
-from sluice_ledger.queries import RequestQuery
+from sluice_ledger.queries import PairingQuery, RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
 from support.ledger.pair_log import list_changes, paired, read_log
@@ -311,12 +311,31 @@ def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
 
     monkeypatch.setattr(PostgresSnapshot, "select", explain)
     for query in build_queries():
-        if not isinstance(query, RequestQuery):  # no gate uses it
+        if not isinstance(query, RequestQuery | PairingQuery):  # these look up single requests
             ledger.query(query)
     assert len(plans) > 20
     for plan in plans:
         assert not [line for line in plan if "Seq Scan" in line or " on prediction" in line], plan
         assert [line for line in plan if "Index Cond" in line], plan
+
+
+def test_the_latest_labels_are_found_without_reading_the_others(ledger, monkeypatch):
+    ledger.append_labels([truth(f"{number:0100}") for number in range(10_000)])
+    ledger.append_predictions(paired("r"))
+    ledger.append_labels([truth("r")])
+    select, plans = PostgresSnapshot.select, []
+
+    def explain(snapshot, statement, values):
+        plans.extend(line for (line,) in select(snapshot, f"EXPLAIN {statement}", values))
+        return select(snapshot, statement, values)
+
+    monkeypatch.setattr(PostgresSnapshot, "select", explain)
+    found = ledger.query(next(one for one in build_queries() if isinstance(one, PairingQuery)))
+    plan = "\n".join(plans)
+    assert (found.paired, found.unmatched) == (1, 199)
+    assert "Tid Range Scan on label" in plan
+    assert "'(0,0)'" not in plan
+    assert "Seq Scan" not in plan
 
 
 def test_a_ledger_of_a_newer_version_is_rejected(ledger, database):

@@ -45,6 +45,7 @@ from sluice_ledger.segments import CohortCounts, CohortSegments, request_segment
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
+from sluice_operator.evidence.ledger_pairing import PairingChecks
 from sluice_operator.evidence.ledger_pairs import PairLog
 from sluice_operator.evidence.ledger_segments import (
     read_cohort,
@@ -593,9 +594,12 @@ class LedgerEvidence:
     )
     """The metrics that the ledger provides."""
 
-    def __init__(self, open_ledger: Callable[[], Ledger]) -> None:
+    def __init__(
+        self, open_ledger: Callable[[], Ledger], clock: Callable[[], float] = time.monotonic
+    ) -> None:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
+        self._pairing = PairingChecks(clock)
         self._ledger: Ledger | None = None
         self._tagged: dict[str, tuple[str, ...]] = {}
         """For each deployment, the revisions and columns of the last request for tags."""
@@ -648,9 +652,9 @@ class LedgerEvidence:
                 self._request_tags(self._ledger, name, question)
             if question.maturity:
                 self._request_retention(self._ledger, name, question)
-            if question.tally:
-                return pairs.read(self._ledger, name, question)
-            return (_find_query(question) or _refuse_metric)(self._ledger, name, question)
+            read = pairs.read if question.tally else _find_query(question) or _refuse_metric
+            window = read(self._ledger, name, question)
+            return self._pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
             return question.no_data(str(error))
         except (LedgerError, OSError) as error:

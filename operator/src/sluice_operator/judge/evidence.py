@@ -6,6 +6,7 @@ from math import inf
 from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import ConfigDict, Field, TypeAdapter, ValidationError
+from sluice_core.tally import Unpaired
 from sluice_core.types import Arm, CategoryCounts, KpiSums, Pairs, Verdict
 from sluice_kube.errors import SluiceError
 
@@ -131,6 +132,8 @@ class Evidence:
     """Paired MeanAbsoluteError: sum of the products of both errors."""
     paired: Annotated[PairEvidence | None, Field(exclude_if=operator.not_)] = None
     """Present if the gate is judged on a tally; see `judge.pairs`. It then uses no log wealth."""
+    unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
+    """From the latest window, while no pair has a label. It affects only messages."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the sums of the windows' fields of these names."""

@@ -18,6 +18,7 @@ from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
 from sluice_operator.judge.segments import get_overall_test, judge_segments
 from sluice_operator.judge.sources import add_sources, is_source_suspected
+from sluice_operator.judge.unpaired import note_unpaired
 from sluice_operator.message import Message
 
 Judged = tuple[GateHypotheses, Evidence, Window]
@@ -47,9 +48,11 @@ def update(
     `earlier_loss` reduces the margin of a gate that is judged on a tally.
     """
     if window.tally is not None:
-        return update_pairs(test, evidence, window.tally, earlier_loss)
+        return note_unpaired(test, update_pairs(test, evidence, window.tally, earlier_loss), window)
     later = update_all([(get_overall_test(test, evidence), evidence, window)])[0]
-    return later if later is evidence else judge_segments(test, evidence, later, window)
+    if later is evidence:
+        return later
+    return note_unpaired(test, judge_segments(test, evidence, later, window), window)
 
 
 def update_all(gates: Sequence[Judged]) -> list[Evidence]:

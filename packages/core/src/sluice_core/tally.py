@@ -3,12 +3,23 @@
 import operator
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import Annotated
 
 from pydantic import Field
 
 Cohorts = Mapping[int, tuple[float, ...]]
 """Sums by cohort. A cohort holds the pairs that were predicted in one period."""
+
+
+class Unpaired(StrEnum):
+    """Why a Paired gate has no labelled pairs, although labels arrive."""
+
+    DIFFERENT_IDS = "DifferentRequestIds"
+    UNMATCHED = "UnmatchedLabels"
+    NO_SHADOW = "NoShadowPredictions"
+    NOT_MIRRORED = "UnmirroredLabels"
+    EARLIER = "EarlierLabels"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple
 from pydantic import Field
 
 from sluice_core.clearance import Clearance
-from sluice_core.tally import ModelObjective, Tally, TallyQuery
+from sluice_core.tally import ModelObjective, Tally, TallyQuery, Unpaired
 
 REGISTRY_PREFIX = "models:/"
 """The URI prefix of a version in the model registry."""
@@ -410,6 +410,8 @@ class Window:
     """The same labels by segment, for each column of `GateQuery.by`."""
     tally: Annotated[Tally | None, Field(exclude_if=operator.not_)] = None
     """The result of a query with `GateQuery.tally`."""
+    unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
+    """Paired gates: why the labels that arrive have no pair, if the source knows."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0

@@ -33,6 +33,7 @@ from sluice_ledger.validation import check_namespace
 SEPARATOR = "\N{SYMBOL FOR UNIT SEPARATOR}"
 _REQUEST, _EVENT = "request", "event"
 
+OWNER = "SELECT namespace FROM deployment_owner WHERE deployment = :deployment"
 _NAMESPACES = "SELECT name FROM namespace"
 _ADD_NAMESPACE = "INSERT INTO namespace VALUES (:namespace)"
 _OWNERS = """
@@ -45,6 +46,9 @@ WHERE request_id = asked.value AND deployment_owner.deployment = {table}.deploym
 """
 _CLAIMS = """
 SELECT digest, namespace, qualified FROM {asked} CROSS JOIN claim WHERE digest = asked.value
+"""
+_FOREIGN_CLAIMS = """
+SELECT digest FROM claim WHERE digest IN ({}) AND namespace <> :namespace AND NOT qualified
 """
 _ADD_CLAIMS = """
 INSERT INTO claim SELECT :day, value, :namespace, :qualified FROM {asked} WHERE true
@@ -339,6 +343,20 @@ def _leave_out(batch: RecordBatch, ambiguous: set[str]) -> ResolvedBatch:
         subjects=tuple(one for one in batch.subjects if one.request_id not in ambiguous),
     )
     return ResolvedBatch(rest, refusals)
+
+
+def find_foreign_requests(execute: Execute, deployment: str, keys: Collection[str]) -> set[str]:
+    """Return the stored request IDs that belong to another namespace than the deployment's."""
+    owners = execute(OWNER, {"deployment": deployment})
+    if not (owners and keys):
+        return set()
+    ((namespace,),) = owners
+    named = {_digest(_REQUEST, one): one for one in keys}
+    digests = {f"digest{place}": one for place, one in enumerate(named)}
+    statement = _FOREIGN_CLAIMS.format(", ".join(f":{name}" for name in digests))
+    claimed = {named[one] for (one,) in execute(statement, {**digests, "namespace": namespace})}
+    prefix = qualify(namespace, "")
+    return claimed | {one for one in keys if SEPARATOR in one and not one.startswith(prefix)}
 
 
 def _digest(kind: str, identifier: str) -> str:

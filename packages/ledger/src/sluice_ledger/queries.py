@@ -18,9 +18,10 @@ from typing_extensions import override
 
 from sluice_ledger import sums
 from sluice_ledger.monitoring import DocumentKind
-from sluice_ledger.namespaces import qualify
+from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.pair_pages import read_page
+from sluice_ledger.pairing import Pairing, read_pairing
 from sluice_ledger.prediction_log import RequestPart, RequestParts
 from sluice_ledger.records import (
     ArmOutcomes,
@@ -46,7 +47,6 @@ from sluice_ledger.ticks import SHOWN_CLASSES, TICK_SECONDS, age_in_ticks, last_
 from sluice_ledger.validation import Name
 
 MAX_MATURITY_SECONDS = 366 * 86_400.0
-_OWNER = "SELECT namespace FROM deployment_owner WHERE deployment = :deployment"
 _NEVER = 2**62
 """A tick after which no user has been seen, so that every prediction counts."""
 
@@ -255,6 +255,18 @@ class PairLogQuery(OfPairs[PairLogPage], name="pair-log"):
 
 
 @dataclass(frozen=True, kw_only=True)
+class PairingQuery(OfPairs[Pairing], name="pairing"):
+    """Count a sample of the labels after the cursor by whether, and why, they have no pair."""
+
+    since: Cursor
+    """See `PairLogQuery.since`."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> Pairing:
+        return read_pairing(snapshot, self._build_values())
+
+
+@dataclass(frozen=True, kw_only=True)
 class ArmOutcomesQuery(OfRevision[ArmOutcomes], name="arm"):
     """Count one revision's predictions that were labelled after the cursor."""
 
@@ -458,7 +470,7 @@ class RequestQuery(Query[RequestParts], name="request"):
     @override
     def evaluate(self, snapshot: Snapshot) -> RequestParts:
         values = self.to_dict()
-        ((namespace,),) = snapshot.select(_OWNER, values) or (("",),)
+        ((namespace,),) = snapshot.select(OWNER, values) or (("",),)
         rows = snapshot.count_request(values | {"qualified": qualify(namespace, self.request)})
         counts, times = Counter[tuple[bool, str]](), dict[tuple[bool, str], float]()
         for revision, mirrored, count, at in rows:

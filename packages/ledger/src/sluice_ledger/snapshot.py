@@ -70,3 +70,15 @@ class Snapshot(ABC):
     @abstractmethod
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         """Count a revision's scores after the cursor by bin, and the predictions without one."""
+
+    @abstractmethod
+    def has_predictions(self, values: Values) -> bool:
+        """Return whether a revision has a prediction after the cursor."""
+
+    @abstractmethod
+    def join_latest_labels(self, values: Values) -> Rows:
+        """Return up to `most` of the ledger's latest labels after the cursor.
+
+        Each row has a label's request ID and row, and the deployment, revision and sequence number
+        of one of its predictions. These are None if it has no prediction.
+        """

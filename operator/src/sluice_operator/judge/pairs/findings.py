@@ -13,6 +13,7 @@ from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import LabelProblem, PairEvidence
 from sluice_operator.judge.pairs import table
 from sluice_operator.judge.pairs.sample import UsableTally
+from sluice_operator.judge.unpaired import UNPAIRED_TEXTS
 from sluice_operator.message import Message
 
 _DECLARE = (
@@ -59,10 +60,11 @@ def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
 
 def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
     """Return why an undecided gate cannot use all of its labels, with the remedy, or ""."""
+    if evidence.unpaired:
+        return Message(evidence.unpaired.value, UNPAIRED_TEXTS[evidence.unpaired])
     paired = evidence.paired
-    if paired is None or paired.problem is None or evidence.verdict is not Verdict.INCONCLUSIVE:
-        return ""
-    if describe_mismatch(test, evidence):
+    is_open = evidence.verdict is Verdict.INCONCLUSIVE
+    if not (paired and paired.problem and is_open) or describe_mismatch(test, evidence):
         return ""
     usable = _read(test, evidence)
     match paired.problem:

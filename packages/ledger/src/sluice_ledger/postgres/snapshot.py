@@ -54,6 +54,24 @@ WHERE request_id IN (:request, :qualified) AND deployment = :deployment
 AND day = ANY(CAST(:days AS date[]))
 GROUP BY mirrored, revision
 """
+_LAST_LABEL_PARTITION = """
+SELECT inhrelid::regclass::text, pg_relation_size(inhrelid) / current_setting('block_size')::integer
+FROM pg_inherits WHERE inhparent = 'label'::regclass AND pg_relation_size(inhrelid) > 0
+ORDER BY 1 DESC LIMIT 1
+"""
+_LATEST_LABELS = """
+SELECT request_id, row_index FROM {} WHERE ctid >= CAST(:tail AS tid) AND sequence > :cursor
+ORDER BY sequence DESC LIMIT :most
+"""
+_TAIL_PAGES = 128
+"""Labels have no index by arrival, but they are appended, so the last pages have the latest ones.
+This number allows for the empty pages that COPY adds in advance."""
+_PREDICTED_BY = """
+SELECT asked.id, asked.place, deployment, revision, sequence
+FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (id, place)
+LEFT JOIN prediction
+ON request_id = asked.id AND row_index = asked.place AND day = ANY(CAST(:days AS date[]))
+"""
 _COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
 
 
@@ -113,3 +131,19 @@ class PostgresSnapshot(Snapshot):
         found = {place: int(count) for place, count in rows}
         places = range(len(bins.edges), -1, -1)
         return tuple(found.get(place, 0) for place in places), found[None]
+
+    @override
+    def has_predictions(self, values: Values) -> bool:
+        return bool(self.select(f"SELECT 1 FROM said WHERE {_NEW} LIMIT 1", values))
+
+    @override
+    def join_latest_labels(self, values: Values) -> Rows:
+        if not (found := self.select(_LAST_LABEL_PARTITION, {})):
+            return ()
+        ((partition, pages),) = found
+        tail = f"({max(pages - _TAIL_PAGES, 0)},0)"
+        labels = self.select(_LATEST_LABELS.format(partition), {**values, "tail": tail})
+        requests, rows = [one[0] for one in labels], [one[1] for one in labels]
+        index = RequestIndex(self.connection)
+        index.find_stored(requests)
+        return self.select(_PREDICTED_BY, {"requests": requests, "rows": rows, "days": index.days})

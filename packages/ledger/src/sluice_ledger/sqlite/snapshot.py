@@ -11,7 +11,7 @@ from typing_extensions import override
 from sluice_ledger.absolute_error import sum_errors
 from sluice_ledger.records import Score, ScoreBins
 from sluice_ledger.score import MAX_SCORES, count_by_bin, parse_score
-from sluice_ledger.snapshot import Rows, Snapshot, StoredErrors, Values
+from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
 from sluice_ledger.sqlite import predictions
 from sluice_ledger.sqlite.write import unpack_errors
 
@@ -19,6 +19,14 @@ from sluice_ledger.sqlite.write import unpack_errors
 _REQUEST = """
 SELECT revision, mirrored, {size}, at FROM {table}
 WHERE request_id IN (:request, :qualified) AND +deployment = :deployment
+"""
+_ANY = f"SELECT 1 FROM {{}} WHERE {OF_REVISION} AND sequence > :cursor LIMIT 1"  # noqa: S608
+# A row that has a label is never in a block.
+_LATEST_LABELS = """
+SELECT request_id, row, deployment, revision, prediction.sequence
+FROM label LEFT JOIN prediction USING (request_id, row) WHERE label.sequence IN (
+    SELECT sequence FROM label WHERE sequence > :cursor ORDER BY sequence DESC LIMIT :most
+)
 """
 
 
@@ -68,3 +76,11 @@ class SqliteSnapshot(Snapshot):
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         found = predictions.read_new(self.connection, bins.score, values)
         return count_by_bin(map(parse_score, found), bins.edges)
+
+    @override
+    def has_predictions(self, values: Values) -> bool:
+        return any(self.select(_ANY.format(table), values) for table in ("prediction", "block"))
+
+    @override
+    def join_latest_labels(self, values: Values) -> Rows:
+        return self.select(_LATEST_LABELS, values)

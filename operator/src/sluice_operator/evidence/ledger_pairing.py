@@ -1,0 +1,91 @@
+"""Finds out why Paired gates have no labelled pairs, until they get their first one."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.v1alpha1 import Comparison
+from sluice_core.tally import Unpaired
+from sluice_core.types import GateQuery, Window
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.pairing import Pairing
+from sluice_ledger.queries import PairingQuery
+
+from sluice_operator.judge.unpaired import has_labels
+
+CHECK_SECONDS = 15.0
+"""The time between checks. Two in a row must agree, because a label can overtake its prediction."""
+MIN_LABELS = 10
+"""Fewer labels could be strays."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Attempt:
+    rollout: tuple[str, str]
+    query: PairingQuery
+    due: float
+    is_paired: bool = False
+    suspected: Unpaired | None = None
+    confirmed: Unpaired | None = None
+
+
+class PairingChecks:
+    """Adds the cause to windows. The gates of a deployment share each check."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._attempts: dict[tuple[str, bool], _Attempt] = {}
+
+    def explain(self, ledger: Ledger, name: str, gate: GateQuery, window: Window) -> Window:
+        """Return the window, with the cause if labels arrive but do not pair."""
+        needs_pairs = gate.comparison == Comparison.PAIRED and gate.metric in TALLY_METRICS
+        if not (needs_pairs and (gate.only_copies or gate.is_split)):
+            return window
+        attempt = self._find_attempt(name, gate, window)
+        attempt.is_paired |= _has_labelled_pairs(window)
+        if not attempt.is_paired and self._clock() >= attempt.due:
+            attempt.due = self._clock() + CHECK_SECONDS
+            with suppress(LedgerError):  # an older service refuses it, and the counts are valid
+                found = ledger.query(attempt.query)
+                is_mirrored = gate.only_copies or attempt.suspected is Unpaired.DIFFERENT_IDS
+                cause = _find_cause(found, is_mirrored=is_mirrored)
+                attempt.confirmed = cause if cause is attempt.suspected else None
+                attempt.suspected, attempt.is_paired = cause, bool(found.paired)
+        return window if attempt.is_paired else replace(window, unpaired=attempt.confirmed)
+
+    def _find_attempt(self, name: str, gate: GateQuery, window: Window) -> _Attempt:
+        """Only a tally stores its start, so after a restart other gates check only new labels."""
+        key, rollout = (name, window.tally is None), (gate.rollout, gate.candidate)
+        known = self._attempts.get(key)
+        if known is None or known.rollout != rollout or not gate.cursor:
+            query = PairingQuery(
+                deployment=name,
+                stable=gate.stable,
+                candidate=gate.candidate,
+                cursor=window.tally.since if window.tally else int(window.cursor),
+                since=window.tally.since if window.tally else 0,
+            )
+            due = self._clock() + CHECK_SECONDS
+            known = self._attempts[key] = _Attempt(rollout=rollout, query=query, due=due)
+        return known
+
+
+def _has_labelled_pairs(window: Window) -> bool:
+    if window.tally:
+        return has_labels(window.tally)
+    return bool((window.pairs and window.pairs.total) or (window.worth and window.worth[0].count))
+
+
+def _find_cause(found: Pairing, *, is_mirrored: bool) -> Unpaired | None:
+    own = found.earlier + found.single
+    if own + found.unmatched < MIN_LABELS:
+        return None
+    if is_mirrored and found.has_stable and found.has_candidate and not found.has_pairs:
+        return Unpaired.DIFFERENT_IDS
+    if own < MIN_LABELS:
+        return Unpaired.UNMATCHED if found.unmatched > own + found.others else None
+    if found.single < MIN_LABELS:
+        return Unpaired.EARLIER
+    return Unpaired.NOT_MIRRORED if found.has_candidate else Unpaired.NO_SHADOW
