@@ -13,7 +13,7 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.pairing import Pairing
 from sluice_ledger.queries import PairingQuery
 
-from sluice_operator.judge.unpaired import has_labels
+from sluice_operator.judge.pairs.unpaired import has_labels
 
 CHECK_SECONDS = 15.0
 """The time between checks. Two in a row must agree, because a label can overtake its prediction."""

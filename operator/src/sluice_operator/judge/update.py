@@ -13,12 +13,12 @@ from sluice_operator.judge.e_values import GREATEST_E, POINTS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import are_compared, count_matches, is_mismatch
+from sluice_operator.judge.pairs.unpaired import note_unpaired
 from sluice_operator.judge.pairs.update import update_pairs
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
 from sluice_operator.judge.segments import get_overall_test, judge_segments
 from sluice_operator.judge.sources import add_sources, is_source_suspected
-from sluice_operator.judge.unpaired import note_unpaired
 from sluice_operator.message import Message
 
 Judged = tuple[GateHypotheses, Evidence, Window]

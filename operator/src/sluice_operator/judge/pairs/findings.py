@@ -13,7 +13,7 @@ from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import LabelProblem, PairEvidence
 from sluice_operator.judge.pairs import table
 from sluice_operator.judge.pairs.sample import UsableTally
-from sluice_operator.judge.unpaired import UNPAIRED_TEXTS
+from sluice_operator.judge.pairs.unpaired import UNPAIRED_TEXTS
 from sluice_operator.message import Message
 
 _DECLARE = (
