@@ -2,7 +2,6 @@
 
 import itertools
 import threading
-from dataclasses import replace
 from datetime import date
 from pathlib import Path
 from types import SimpleNamespace
@@ -163,18 +162,19 @@ def test_a_stopped_generator_sends_no_more_requests_and_awaits_pending_responses
 
 def test_a_response_may_arrive_while_labels_are_collected(ledger):
     generator = crowd(ledger, "", iter(()))
-    first, *arriving = requests(3)
+    due, later, arriving = requests(3)
 
-    class Interrupted(float):
-        """A time whose comparison is interrupted by the thread that receives responses."""
+    class Interrupted:
+        """A request whose every use is interrupted by the thread that receives responses."""
 
-        def __le__(self, other):
-            generator._unlabelled.extend(arriving)
-            return True
+        def __getattribute__(self, name):
+            generator._unlabelled.append(arriving)
+            return getattr(later, name)
 
-    generator._unlabelled.append(replace(first, known=Interrupted()))
+    generator._unlabelled.extend((Interrupted(), due))
     generator._submit_labels()
-    assert (generator.labels, list(generator._unlabelled)) == (1, arriving)
+    assert generator.labels == 1
+    assert {one.id for one in tuple(generator._unlabelled)} == {later.id, arriving.id}
 
 
 def test_a_crash_while_submitting_labels_stops_the_generator():
