@@ -13,6 +13,7 @@ from sluice_operator.judge.e_values import GREATEST_E, POINTS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import are_compared, count_matches, is_mismatch
+from sluice_operator.judge.pairs.unpaired import note_unpaired
 from sluice_operator.judge.pairs.update import update_pairs
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
@@ -47,9 +48,11 @@ def update(
     `earlier_loss` reduces the margin of a gate that is judged on a tally.
     """
     if window.tally is not None:
-        return update_pairs(test, evidence, window.tally, earlier_loss)
+        return note_unpaired(test, update_pairs(test, evidence, window.tally, earlier_loss), window)
     later = update_all([(get_overall_test(test, evidence), evidence, window)])[0]
-    return later if later is evidence else judge_segments(test, evidence, later, window)
+    if later is evidence:
+        return later
+    return note_unpaired(test, judge_segments(test, evidence, later, window), window)
 
 
 def update_all(gates: Sequence[Judged]) -> list[Evidence]:

@@ -158,3 +158,29 @@ def test_a_stopped_generator_sends_no_more_requests_and_awaits_pending_responses
         one.stop()
         assert len(one.responses) == len(server.asked) < 100_000
     assert not one.exhausted
+
+
+def test_a_response_may_arrive_while_labels_are_collected(ledger):
+    generator = crowd(ledger, "", iter(()))
+    due, later, arriving = requests(3)
+
+    class Interrupted:
+        """A request whose every use is interrupted by the thread that receives responses."""
+
+        def __getattribute__(self, name):
+            generator._unlabelled.append(arriving)
+            return getattr(later, name)
+
+    generator._unlabelled.extend((Interrupted(), due))
+    generator._submit_labels()
+    assert generator.labels == 1
+    assert {one.id for one in tuple(generator._unlabelled)} == {later.id, arriving.id}
+
+
+def test_a_crash_while_submitting_labels_stops_the_generator():
+    broken = SimpleNamespace(append_labels=lambda _: 1 / 0)
+    with answering(lambda asked: (200, "a")) as server:
+        generator = crowd(broken, server.url, requests(100_000), per_second=5)
+        with generator.run():
+            eventually(lambda: generator.failure)
+    assert isinstance(generator.failure, ZeroDivisionError)
