@@ -2214,7 +2214,7 @@ spec:
                 properties:
                   reason:
                     description: Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift,
-                      StableAway, Incompatible, TradeOff or Overturned.
+                      StableAway, SharedOutage, Incompatible, TradeOff or Overturned.
                     type: string
                     maxLength: 128
                   phase:
@@ -2290,6 +2290,36 @@ spec:
                   type: string
                   maxLength: 512
                 maxItems: 64
+              interruption:
+                description: An outage of both revisions that the rollout is waiting out.
+                type: object
+                properties:
+                  recovery:
+                    description: Down, StableOnly, or Settling once the candidate is back.
+                    type: string
+                    maxLength: 128
+                  since:
+                    description: When `recovery` last changed.
+                    type: string
+                    format: date-time
+                  weight:
+                    description: The candidate's weight after the outage.
+                    type: integer
+                    maximum: 100
+                    minimum: 0
+                  mirrorPercent:
+                    description: The percentage of mirrored requests after the outage.
+                    type: integer
+                    maximum: 100
+                    minimum: 0
+                  pause:
+                    description: The reason of a pause that continues after the outage.
+                    type: string
+                    maxLength: 128
+              outages:
+                description: The number of such outages in this attempt.
+                type: integer
+                minimum: 0
               backend:
                 description: The backend that serves the deployment. Set only where the Kubernetes backend
                   is in use.
@@ -2403,7 +2433,8 @@ spec:
                       description: 'An assumption that the counts contradict, which `message` explains:
                         `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`,
                         `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `ProvisionalLabels`
-                        or `ImmatureLabels`.'
+                        or `ImmatureLabels`. Labels that do not pair give `DifferentRequestIds`, `UnmatchedLabels`,
+                        `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`.'
                       type: string
                       maxLength: 128
                     concern:

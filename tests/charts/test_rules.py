@@ -13,6 +13,7 @@ from support.charts.helm import (
     CHARTS,
     EVERYTHING,
     PARTS,
+    WITHOUT_SELDON,
     ChartValues,
     alone,
     containers,
@@ -31,7 +32,12 @@ SECRET_WORD = re.compile(r"password|token|secret[-_]?key|access[-_]?key", re.IGN
 
 every_chart = pytest.mark.parametrize(
     "values",
-    [*EVERYTHING, alone("seldon", "serverConfig.install=true"), alone("prometheus", ALERTMANAGER)],
+    [
+        *EVERYTHING,
+        alone("seldon", WITHOUT_SELDON),
+        alone("seldon", "serverConfig.install=true"),
+        alone("prometheus", ALERTMANAGER),
+    ],
     ids=str,
 )
 

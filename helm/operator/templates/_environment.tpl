@@ -11,7 +11,7 @@
 - name: SLUICE_GATEWAY_NAMESPACES
   value: {{ join "," . | quote }}
 {{- end }}
-{{- if include "sluice.hasKubernetes" . }}
+{{- if and (include "sluice.hasKubernetes" .) .Values.gateway.enabled }}
 - name: SLUICE_BACKEND
   value: {{ .Values.global.backend }}
 {{- end }}

@@ -1,4 +1,7 @@
-{{- $name := printf "%s-gateway" (include "sluice.fullname" .) }}
+{{- if and (include "sluice.hasKubernetes" .) (not .Values.gateway.enabled) (not .Values.monitorOnly) }}
+{{- fail "operator: the Kubernetes backend needs a gateway that the operator configures; set gateway.enabled" }}
+{{- end }}
+{{- $name :=  printf "%s-gateway" (include "sluice.fullname" .) }}
 {{- $labels := include "sluice.labels" . }}
 {{- range include "operator.gatewayNamespaces" . | fromJsonArray }}
 ---

@@ -89,6 +89,7 @@ def eks(*names: str) -> ChartValues:
     return ChartValues(chart="sluice", files=("values-prod.yaml", *(str(EKS / f) for f in files)))
 
 
+WITHOUT_SELDON = 'global.backend="Kubernetes"'
 EVERYTHING = (*(profile(name) for name in PROFILES), *(alone(chart) for chart in PARTS))
 ALERTMANAGER = (
     'alertmanager={"enabled":true,"existingSecret":"receivers",'
@@ -170,6 +171,8 @@ def pods(objects: Sequence[Object]) -> Iterator[tuple[str, Object]]:
     for one in objects:
         if one["kind"] in WORKLOADS:
             yield f"{one['kind']} {one['metadata']['name']}", one["spec"]["template"]["spec"]
+        if one["kind"] == "PodTemplate" and one["metadata"]["name"] == "sluice-model-server":
+            yield "PodTemplate sluice-model-server", one["template"]["spec"]
         if one["kind"] == "ServerConfig":
             yield f"ServerConfig {one['metadata']['name']}", one["spec"]["podSpec"]
         if one["kind"] == "Server":

@@ -118,7 +118,7 @@ def install_cluster(folder: Path) -> Iterator[Cluster]:
             install_stack(stack, *SETTINGS) as gateway,
             Site(stack=stack).connect("sluice-ledger") as ledger,
         ):
-            stack.await_rolled_out("deployment/sluice-ledger")
+            stack.await_ready()
             token = b64decode(stack.secret("sluice-ledger")["label-token"]).decode().strip()
             ledger.headers["authorization"] = f"Bearer {token}"
             shelf = Shelf(trainer=Trainer(stack=stack, folder=folder))

@@ -25,11 +25,13 @@ from sluice_operator.rollout.status import (
     Attempt,
     FollowUp,
     GateState,
+    Interruption,
     Pause,
     PauseReason,
     PendingRollback,
     Preview,
     PreviewStage,
+    Recovery,
     Status,
     Waiting,
     map_gate_states,
@@ -220,6 +222,8 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         follow_up=_parse_follow_up(plain["followUp"]) if plain.get("followUp") else None,
         preview=_parse_preview(plain["preview"]) if plain.get("preview") else None,
         pause=_parse_pause(pause) if pause else None,
+        interruption=_parse_interruption(plain.get("interruption")),
+        outages=plain.get("outages", 0),
         waiting=_parse_waiting((plain.get("governance") or {}).get("waiting")),
         retreat=_parse_retreat(retreat) if retreat else None,
         blind_since=parse_optional_time(plain.get("blindSince")),
@@ -255,6 +259,18 @@ def _parse_pause(plain: Mapping[str, Any]) -> Pause:
         reason=PauseReason(plain["reason"]),
         since=parse_time(plain["since"]),
         message=restore_message(plain.get("code"), plain.get("message", "")),
+    )
+
+
+def _parse_interruption(plain: Mapping[str, Any] | None) -> Interruption | None:
+    if not plain:
+        return None
+    return Interruption(
+        recovery=Recovery(plain["recovery"]),
+        since=parse_time(plain["since"]),
+        weight=plain["weight"],
+        mirror=plain["mirrorPercent"],
+        pause=PauseReason(plain["pause"]) if plain.get("pause") else None,
     )
 
 

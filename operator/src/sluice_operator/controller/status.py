@@ -122,6 +122,8 @@ class StatusView:
             "traffic": _traffic(status, seen),
             "serving": _serving(status, seen.serving) or None,
             "pause": _pause(status),
+            "interruption": _interruption(status),
+            "outages": status.outages or None,
             "retreat": _retreat(status),
             "goingBack": status.going_back or None,
             "newInputs": list(status.new_inputs) or None,
@@ -346,6 +348,20 @@ def _pause(status: Status) -> Plain | None:
         "phase": status.phase.value,
         **_code(status.pause.message),
     }
+
+
+def _interruption(status: Status) -> Plain | None:
+    if (held := status.interruption) is None:
+        return None
+    return _without_none(
+        {
+            "recovery": held.recovery.value,
+            "since": format_micro_timestamp(held.since),
+            "weight": held.weight,
+            "mirrorPercent": held.mirror,
+            "pause": held.pause and held.pause.value,
+        }
+    )
 
 
 def _follow_up(status: Status) -> Plain | None:

@@ -24,6 +24,7 @@ from sluice_operator.rollout.rules.compatibility import (
     hold_incompatible_candidate,
 )
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
+from sluice_operator.rollout.rules.interruption import wait_out_shared_outage
 from sluice_operator.rollout.rules.preview import (
     end_stale_preview,
     roll_back_if_tester_rejects,
@@ -62,6 +63,7 @@ RULES: tuple[Rule, ...] = (
     deploy_first_model,
     stay_idle,
     start_attempt_if_changed,
+    wait_out_shared_outage,
     hold_incompatible_candidate,
     fail_over_to_candidate,
     hold_on_trade_off,

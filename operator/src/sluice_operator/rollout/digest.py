@@ -73,7 +73,7 @@ def _select_fields(version: int) -> dict[str, Any]:
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"
-        " new_inputs accepted objective",
+        " new_inputs accepted objective interruption outages",
         follow_up=follow_up,
         previous_follow_up=_fields("baseline attempt until"),
         stable=revision,

@@ -34,6 +34,7 @@ from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.rules.clearance import find_permitted_traffic
+from sluice_operator.rollout.shared_outage import MAX_OUTAGES
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 JUDGING_PHASES = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.BAKING})
@@ -151,6 +152,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         else None,
         preview=clients.observe_preview(before.deployment) if before.preview else None,
         sign_off=desired.sign_off,
+        max_outages=MAX_OUTAGES if before.on_trial else 0,
     )
     decision = apply_rules(spec, before, seen)
     result = Reconciliation(spec=spec, before=before, queries=queries, seen=seen, decision=decision)

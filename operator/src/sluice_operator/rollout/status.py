@@ -43,6 +43,8 @@ class PauseReason(StrEnum):
     TRAFFIC_DRIFT = "TrafficDrift"
     STABLE_AWAY = "StableAway"
     """Stable is unavailable. A candidate that already serves clients serves instead."""
+    SHARED_OUTAGE = "SharedOutage"
+    """Both revisions failed at once. The candidate has no traffic until they have recovered."""
     INCOMPATIBLE = "Incompatible"
     """The candidate's inputs, classes or outputs differ in a way that the spec does not accept."""
     TRADE_OFF = "TradeOff"
@@ -63,6 +65,27 @@ class Pause:
     reason: PauseReason
     since: datetime
     message: str = ""
+
+
+class Recovery(StrEnum):
+    """How far two revisions have recovered from a shared outage."""
+
+    DOWN = "Down"
+    STABLE_ONLY = "StableOnly"
+    SETTLING = "Settling"
+    """The candidate is back, but evidence sources may still report the failed requests."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Interruption:
+    """An outage of both revisions, with the traffic and the pause to restore afterwards."""
+
+    recovery: Recovery
+    since: datetime
+    """When `recovery` last changed."""
+    weight: int
+    mirror: int
+    pause: PauseReason | None = None
 
 
 class PreviewStage(StrEnum):
@@ -222,6 +245,9 @@ class Status:
     """The follow-up of `previous`, which resumes if the bake restores that revision."""
     preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
     pause: Pause | None = None
+    interruption: Annotated[Interruption | None, Field(exclude_if=operator.not_)] = None
+    outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """The interruptions of this attempt."""
     waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
     retreat: PendingRollback | None = None
     gates: Mapping[str, GateState] = field(default_factory=dict)

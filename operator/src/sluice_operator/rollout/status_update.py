@@ -27,6 +27,7 @@ from sluice_operator.rollout.sample_ratio import (
     find_steady_since,
 )
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
+from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.timers import clamp_times
 from sluice_operator.rollout.users import apply_user_traffic
@@ -37,6 +38,12 @@ coverage of 90%, at least 16 of 20 have a label 96% of the time.
 """
 MAX_WINDOW_AGE = timedelta(hours=3)
 """How long a window may grow. Prometheus is read for at most 6 hours from the cursor."""
+
+
+_STABLE_UNAVAILABLE = Message(
+    "StableUnavailable", "the stable revision is unavailable, so there is nothing to compare with"
+)
+_OUTAGE_EXCLUDED = Message("OutageExcluded", "requests around a shared outage are not counted")
 
 
 def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -92,11 +99,8 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         )
         error = Message("StableMatchesNoLabel", text, labels=unmatched)
         state = replace(state, error=error, blind_since=state.blind_since or seen.now)
-    elif _overlaps_stable_outage(gate, status, seen):
-        error = Message(
-            "StableUnavailable",
-            "the stable revision is unavailable, so there is nothing to compare with",
-        )
+    elif _overlaps_stable_outage(spec, gate, status, seen):
+        error = _OUTAGE_EXCLUDED if status.interruption else _STABLE_UNAVAILABLE
         state = replace(
             state, cursor=window.cursor, error=error, blind_since=None, seen_at=seen.now
         )
@@ -193,16 +197,20 @@ def _postpone_window(
     return replace(state, error=problem, blind_since=state.blind_since or seen.now)
 
 
-def _overlaps_stable_outage(gate: Gate, status: Status, seen: Observation) -> bool:
+def _overlaps_stable_outage(spec: Spec, gate: Gate, status: Status, seen: Observation) -> bool:
     """Return whether stable was unavailable at the start or end of a Relative gate's window.
 
     The errors of a restarting process are not caused by its model. Counting them could prove a
     candidate safe that fails ten times as often, so the next window begins after them. Metrics on
-    predictions and labels concern earlier requests and are kept.
+    predictions and labels concern earlier requests and are kept. An outage of both revisions also
+    excludes the windows of Absolute gates.
     """
-    if gate.comparison is not Comparison.RELATIVE or gate.metric not in BURST_METRICS:
+    if gate.metric not in BURST_METRICS:
         return False
-    return status.stable_away or _is_stable_down(status, seen)
+    is_away = status.stable_away or _is_stable_down(status, seen)
+    return (is_away and gate.comparison is Comparison.RELATIVE) or is_outage_shared(
+        spec, status, seen
+    )
 
 
 def _is_stable_down(status: Status, seen: Observation) -> bool:

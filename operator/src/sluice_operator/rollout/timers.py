@@ -28,8 +28,10 @@ def shift_times(status: Status, lost: timedelta) -> Status:
         name: replace(state, blind_since=later(state.blind_since))
         for name, state in status.gates.items()
     }
+    held = status.interruption
     return replace(
         status,
+        interruption=held and replace(held, since=held.since + lost),
         pause=pause,
         gates=gates,
         since=later(status.since),

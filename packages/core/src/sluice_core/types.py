@@ -499,6 +499,8 @@ class Observation:
     """Present only during a preview step."""
     sign_off: Annotated[SignOff | None, Field(exclude_if=operator.not_)] = None
     """Present only for the candidate of a strategy with a preview step."""
+    max_outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """How many outages of both revisions an attempt survives. 0 in records of earlier versions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,12 +12,14 @@ Source: scheduler/pkg/util/constants.go and scheduler/pkg/agent/rproxy.go of Sel
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from http import HTTPStatus
 
 from sluice_serving.errors import HttpError
+from sluice_serving.request_id import REQUEST_ID_HEADER
 from sluice_serving.settings import parse_model_name
 
 MODEL_HEADER = "seldon-internal-model"
@@ -29,10 +31,8 @@ SLOWER = 3
 """How many times slower than stable a candidate must be before its requests fail."""
 PATIENCE_SECONDS = 0.25
 STALLED_SECONDS = 1.0
-"""After this wait, a shadow yields to the other deployments of a Pod that lacks its stable."""
+"""After this wait, a shadow also yields if stable got the original request in another Pod."""
 RECENT_SECONDS = 30.0
-MAX_LEAD = 4
-"""After this many requests without one for stable, the weight in the header is probably stale."""
 
 
 class Yield(Enum):
@@ -51,8 +51,8 @@ class _Revision:
     seconds: float = 0.0
     """The recent mean time per request, without its wait for earlier ones."""
     arrived_at: float = 0.0
-    lead: int = 0
-    """Requests since the last one for another revision of the deployment."""
+    request_ids: deque[str] = field(default_factory=lambda: deque(maxlen=256))
+    """The latest ones. A request whose ID stable has too is a copy."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -63,7 +63,8 @@ class Connection:
     place: int
     """Its position in the revision's queue on arrival, from 1."""
     may_yield: bool
-    is_mirrored: bool
+    request_id: str
+    is_shadow: bool
 
 
 class AgentConnections:
@@ -80,15 +81,17 @@ class AgentConnections:
         """Register a request that has `MODEL_HEADER`."""
         own = self._find_revision(headers[MODEL_HEADER])
         sibling = self._find_sibling(own)
-        own.arrived_at, own.lead = self._clock(), own.lead + 1
-        if sibling:
-            sibling.lead = 0
+        own.arrived_at = self._clock()
+        if request_id := headers.get(REQUEST_ID_HEADER, ""):
+            own.request_ids.append(request_id)
         candidate, _, weight = headers.get(CANDIDATE_HEADER, "").partition("=")
         if not candidate and sibling and sibling.arrived_at > own.arrived_at - STALLED_SECONDS:
             is_stable = own.name in {own.deployment, self.stable.get(own.deployment)}
             candidate = "" if is_stable else own.name
         may_yield = candidate == own.name and weight != "100" and self._held >= CROWDED
-        connection = Connection(own, len(own.held) + 1, may_yield, is_mirrored=weight == "0")
+        connection = Connection(
+            own, len(own.held) + 1, may_yield, request_id, is_shadow=weight == "0"
+        )
         own.held[connection] = own.arrived_at
         self._held += 1
         return connection
@@ -107,9 +110,10 @@ class AgentConnections:
         if not connection.may_yield or self._held <= CROWDED:
             return None
         stable, waited = self._find_sibling(own), _find_wait(own, now)
-        if connection.is_mirrored and can_detach:
-            is_blocking = waited > STALLED_SECONDS and any(self._list_others(own))
-            return Yield.DETACH if (stable and own.lead <= MAX_LEAD) or is_blocking else None
+        is_copy = stable is not None and connection.request_id in stable.request_ids
+        is_blocking = waited > STALLED_SECONDS and any(self._list_others(own))
+        if connection.is_shadow and can_detach and (is_copy or is_blocking):
+            return Yield.DETACH
         if stable is None or len(own.held) <= CROWDED // 2:
             return None
         usual = SLOWER * max(stable.seconds * len(own.held), _find_wait(stable, now))

@@ -57,7 +57,8 @@ def apply_user_action(spec: Spec, status: Status, seen: Observation) -> RuleResu
         status=status, events=(build_ignored_event(action, seen, _format_mismatch(status)),)
     )
     handle = _ignore_other_step if _is_for_other_step(status, action) else _HANDLERS[action.verb]
-    result = handle(spec, status, action, seen) or ignored
+    is_held = status.interruption is not None and action.verb in ENDS_STEP
+    result = (None if is_held else handle(spec, status, action, seen)) or ignored
     skipped = tuple(build_ignored_event(one, seen, format_superseded(action)) for one in late)
     return replace(result, events=(*skipped, *result.events))
 
@@ -128,6 +129,10 @@ def _format_cause(action: Action) -> str:
 
 
 def _pause(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
+    held = status.interruption
+    if _targets_candidate(status, action) and held is not None and held.pause is None:
+        later = replace(status, interruption=replace(held, pause=PauseReason.MANUAL))
+        return with_event(later, seen.now, "Paused", _format_cause(action), warning=True)
     if not _targets_candidate(status, action) or status.pause:
         return None
     return pause_rollout(status, seen.now, PauseReason.MANUAL, _format_cause(action))

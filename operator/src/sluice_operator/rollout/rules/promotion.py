@@ -32,6 +32,8 @@ def start_promotion(status: Status, now: datetime) -> RuleResult:
         mirror=0,
         peak_weight=100,
         pause=None,
+        interruption=None,
+        outages=0,
         drift_since=None,
     )
     name = status.candidate.name

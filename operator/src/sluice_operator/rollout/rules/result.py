@@ -58,6 +58,8 @@ def start_rollback(status: Status, now: datetime, outcome: Outcome, cause: str) 
         mirror=0,
         pause=None,
         waiting=None,
+        interruption=None,
+        outages=0,
         retreat=PendingRollback(outcome=outcome, cause=cause),
         unready_since=None,
         drift_since=None,

@@ -24,6 +24,7 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
+from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 UNREADY_LIMIT = timedelta(seconds=10)
@@ -44,7 +45,9 @@ def remove_when_deleted(spec: Spec, status: Status, seen: Observation) -> RuleRe
     )
     if status.phase is Phase.TERMINATING:
         return stay(status, message)
-    leaving = replace(enter_phase(status, Phase.TERMINATING, seen.now), pause=None)
+    leaving = replace(
+        enter_phase(status, Phase.TERMINATING, seen.now), pause=None, interruption=None
+    )
     return with_event(leaving, seen.now, "Deleted", message)
 
 
@@ -97,6 +100,8 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
     gate = find_harmful_gate(spec, status)
     if gate is not None:
         return format_verdict(gate.name, status.gates[gate.name])
+    if is_outage_shared(spec, status, seen):
+        return None
     if judged.name in seen.serving.failed:
         name, why = judged.name, seen.serving.failed[judged.name]
         return Message("CandidateFailed", f"{name} failed: {why}", revision=name, detail=why)

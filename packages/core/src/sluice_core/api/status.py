@@ -111,7 +111,7 @@ class PauseStatus(StatusModel):
 
     reason: Word = ""
     """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift, StableAway,
-    Incompatible, TradeOff or Overturned."""
+    SharedOutage, Incompatible, TradeOff or Overturned."""
     phase: Word = ""
     """The phase that is paused."""
     since: Instant | None = None
@@ -120,6 +120,21 @@ class PauseStatus(StatusModel):
     """How the pause can end."""
     code: Word = ""
     """Stable identifier of `message`."""
+
+
+class InterruptionStatus(StatusModel):
+    """An outage of both revisions, during which the candidate has no traffic."""
+
+    recovery: Word = ""
+    """Down, StableOnly, or Settling once the candidate is back."""
+    since: Instant | None = None
+    """When `recovery` last changed."""
+    weight: Percent = 0
+    """The candidate's weight after the outage."""
+    mirror_percent: Percent = 0
+    """The percentage of mirrored requests after the outage."""
+    pause: Word = ""
+    """The reason of a pause that continues after the outage."""
 
 
 class RollbackStatus(StatusModel):
@@ -207,7 +222,9 @@ class GateStatus(StatusModel):
     warning_code: Word = ""
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
     `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`, `OneOutcome`,
-    `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `ProvisionalLabels` or `ImmatureLabels`."""
+    `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `ProvisionalLabels` or `ImmatureLabels`.
+    Labels that do not pair give `DifferentRequestIds`, `UnmatchedLabels`, `NoShadowPredictions`,
+    `UnmirroredLabels` or `EarlierLabels`."""
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `Withdrawn` or `Suspected`."""
@@ -564,6 +581,10 @@ class ModelDeploymentStatus(StatusModel):
     """Present while late labels can overturn the last promotion."""
     new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    interruption: InterruptionStatus | None = None
+    """An outage of both revisions that the rollout is waiting out."""
+    outages: Count = 0
+    """The number of such outages in this attempt."""
     backend: Word | None = None
     """The backend that serves the deployment. Set only where the Kubernetes backend is in use."""
     preview: PreviewStatus | None = None

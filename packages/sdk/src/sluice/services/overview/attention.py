@@ -66,6 +66,7 @@ _PAUSES: Final = {
     PauseReason.UNAPPROVED: "is paused, because it was not approved in time",
     PauseReason.NO_METRICS: "is paused, because a gate receives no data",
     PauseReason.TRAFFIC_DRIFT: "is paused, because the router does not split traffic as desired",
+    PauseReason.SHARED_OUTAGE: "is paused, because both models failed at once",
     PauseReason.STABLE_AWAY: "is paused, because the stable model is unavailable",
     PauseReason.INCOMPATIBLE: "is paused, because its inputs or outputs would break clients",
     PauseReason.TRADE_OFF: "is paused, until you accept its trade-off or abort the rollout",

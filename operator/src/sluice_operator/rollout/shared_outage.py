@@ -1,0 +1,52 @@
+"""Detects an outage that stable and the candidate share, which is no evidence against either."""
+
+from collections.abc import Iterator
+
+from sluice_core.api.metric import Metric
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Arm, Observation, Window
+
+from sluice_operator.rollout.status import PauseReason, Status
+
+MAX_OUTAGES = 3
+"""The limit ends an attempt whose candidate causes the outages, such as by crashing its server."""
+MIN_REQUESTS = 10
+FAILED_SHARE = 0.5
+
+
+def is_outage_shared(spec: Spec, status: Status, seen: Observation) -> bool:
+    """Return whether a shared outage begins in this pass, or still interrupts the attempt."""
+    if status.interruption is not None:
+        return True
+    is_running = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
+    if not (seen.max_outages and is_running and (status.weight or status.mirror)):
+        return False
+    if status.pause is not None and status.pause.reason is PauseReason.STABLE_AWAY:
+        return False  # the candidate has worked without stable
+    assert status.stable is not None
+    assert status.candidate is not None
+    serving, both = seen.serving, {status.stable.name, status.candidate.name}
+    if both.isdisjoint(serving.ready):
+        return not serving.error and both.isdisjoint(serving.starting)
+    is_candidate_failing = any(_is_failing(one.candidate, 1) for one in _list_errors(spec, seen))
+    return is_candidate_failing and is_stable_failing(spec, status, seen)
+
+
+def is_stable_failing(spec: Spec, status: Status, seen: Observation) -> bool:
+    """Return whether stable is ready but fails most requests, as without its online store."""
+    if status.stable is None or status.stable.name not in seen.serving.ready:
+        return False
+    outage = seen.serving.outages.get(status.stable.name)
+    if outage is not None and outage.failed > outage.rejected:
+        return True
+    return any(_is_failing(one.stable, MIN_REQUESTS) for one in _list_errors(spec, seen))
+
+
+def _list_errors(spec: Spec, seen: Observation) -> Iterator[Window]:
+    names = {gate.name for gate in spec.gates if gate.metric is Metric.ERROR_RATE}
+    return (one for one in seen.windows if one.gate in names)
+
+
+def _is_failing(arm: Arm | None, least: int) -> bool:
+    return arm is not None and arm.total >= least and arm.bad >= FAILED_SHARE * arm.total

@@ -1,0 +1,43 @@
+"""`global.backend` selects what the charts install."""
+
+import pytest
+from support.charts.helm import (
+    WITHOUT_SELDON,
+    HelmError,
+    containers,
+    named,
+    pods,
+    profile,
+    rendered,
+)
+
+
+@pytest.mark.parametrize(
+    ("backend", "has_seldon", "has_template"),
+    [("SeldonV2", True, False), ("Kubernetes", False, True), ("Both", True, True)],
+)
+def test_one_value_selects_the_objects_and_the_permissions(backend, has_seldon, has_template):
+    objects = rendered(profile("prod", f'global.backend="{backend}"'))
+    names = {(one["kind"], one["metadata"]["name"]) for one in objects}
+    rules = named(objects, "Role", "sluice-operator-gateway")["rules"]
+    assert any("seldon.io" in one["apiVersion"] for one in objects) == has_seldon
+    assert (("PodTemplate", "sluice-model-server") in names) == has_template
+    assert any("deployments" in rule["resources"] for rule in rules) == has_template
+    readers = [name for name, pod in pods(objects) if "SLUICE_BACKEND" in str(pod)]
+    assert readers == ["Deployment sluice-operator"] * has_template
+
+
+def test_only_the_download_gets_the_keys_of_the_object_store():
+    pod = dict(pods(rendered(profile("kind", WITHOUT_SELDON))))["PodTemplate sluice-model-server"]
+    assert [one["name"] for one in containers(pod) if "sluice-object-store" in str(one)] == [
+        "download"
+    ]
+    assert pod["automountServiceAccountToken"] is False
+
+
+@pytest.mark.parametrize(
+    "value", ["seldon.gateway.install", "seldon.gateway.enforce", "operator.gateway.enabled"]
+)
+def test_the_backend_is_refused_without_a_configured_gateway(value):
+    with pytest.raises(HelmError, match="the Kubernetes backend needs a gateway"):
+        rendered(profile("kind", WITHOUT_SELDON, f"{value}=false"))

@@ -1,0 +1,76 @@
+"""The init container of the Kubernetes backend, against a real S3 server."""
+
+import json
+
+import pytest
+from sluice_package.digest import MANIFEST
+from sluice_serving.download import (
+    DownloadError,
+    download_package,
+    read_credentials,
+    write_settings,
+)
+from support.servers.object_store import KEY, SECRET, object_store
+
+pytestmark = pytest.mark.integration
+FILES = {MANIFEST: b"{}", "code/ü b+c.py": b"x", "empty": b""}
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory):
+    with object_store(tmp_path_factory.mktemp("store")) as running:
+        for name, content in FILES.items():
+            running.put("models", f"churn/1/{name}", content)
+        running.put("models", "churn/10/other", b"")
+        yield running
+
+
+def mount(folder, files):
+    (folder / "keys" / "..data").mkdir(parents=True)
+    for name, text in files.items():
+        (folder / "keys" / name).write_text(f"{text}\n")
+    return read_credentials(folder / "keys")
+
+
+@pytest.mark.parametrize("uri", ["s3://models/churn/1", "s3://models/churn/1/"])
+def test_exactly_the_files_of_the_package_are_downloaded(store, tmp_path, uri):
+    (package := tmp_path / "package").mkdir()
+    (package / "interrupted").touch()
+    download_package(uri, package, mount(tmp_path, store.environment))
+    files = (one for one in package.rglob("*") if one.is_file())
+    assert {str(one.relative_to(package)): one.read_bytes() for one in files} == FILES
+
+
+def test_a_secret_for_seldon_works_too(store, tmp_path):
+    parameters = {"access_key_id": KEY, "secret_access_key": SECRET, "endpoint": store.endpoint}
+    remote = json.dumps({"type": "s3", "name": "s3", "parameters": parameters})
+    download_package("s3://models/churn/1", tmp_path / "package", mount(tmp_path, {"s3": remote}))
+    assert (tmp_path / "package" / MANIFEST).exists()
+
+
+@pytest.mark.parametrize(
+    ("uri", "secret", "cause"),
+    [
+        ("s3://models/churn", SECRET, "not a Sluice package"),
+        ("s3://absent/churn", SECRET, "NoSuchBucket"),
+        ("s3://models/churn/1", "wrong", "Signature"),
+    ],
+)
+def test_a_failure_names_the_uri_and_the_cause(store, tmp_path, uri, secret, cause):
+    options = mount(tmp_path, store.environment | {"AWS_SECRET_ACCESS_KEY": secret})
+    with pytest.raises(DownloadError, match=f"{uri}: .*{cause}"):
+        download_package(uri, tmp_path / "package", options)
+
+
+def test_a_missing_secret_is_named(tmp_path):
+    with pytest.raises(DownloadError, match="the Secret keys does not exist"):
+        mount(tmp_path, {})
+
+
+def test_a_package_can_tune_its_server_but_not_change_what_it_records(tmp_path):
+    own = {"parameters": {"extra": {"timeout_seconds": 3, "mirrored": True, "ledger": ""}}}
+    (tmp_path / "package").mkdir()
+    (tmp_path / "package" / "model-settings.json").write_text(json.dumps(own))
+    write_settings(tmp_path, given := {"deployment": "a", "revision": "a-1", "ledger": "http://l"})
+    written = json.loads((tmp_path / "model-settings.json").read_text())
+    assert written["parameters"]["extra"] == given | {"timeout_seconds": 3}
