@@ -189,6 +189,7 @@ e2e-stack: environments $(PARTS)
 	@# the charts of the second request CPU, so the node has no room for them beside the stack
 	$(PYTEST) tests/e2e/test_node.py tests/images/test_stand_ins.py --timeout 900
 	$(PYTEST) tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
+	$(PYTEST) tests/e2e/test_backends.py --timeout 900
 
 production: environments parts ## Test the examples of docs/operations/production.md on the node; also needs micromamba
 	tools/node/node build add-ons

@@ -17,7 +17,7 @@ PARENT = "00f067aa0ba902b7"
 
 
 @pytest.fixture(scope="module")
-def collector():
+def collector(host):
     with run_endpoint() as endpoint:
         yield endpoint
 

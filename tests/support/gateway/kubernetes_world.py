@@ -39,7 +39,7 @@ class LoopbackCluster:
         self.stop = threading.Event()
         self._folder, self._gateway, self._lock = folder, gateway, threading.Lock()
         self._wanted: dict[str, DesiredTraffic] = {}
-        self._servers: dict[str, Process] = {}
+        self.servers: dict[str, Process] = {}
         self._addresses = (
             f"127.{os.getpid() // 256 % 250 + 1}.{os.getpid() % 256}.{n}" for n in count(1)
         )
@@ -82,7 +82,7 @@ class LoopbackCluster:
                 self._gateway.mount(mounted := archive)
 
     def close(self) -> None:
-        for server in self._servers.values():
+        for server in self.servers.values():
             server.close()
 
     def _open(self, name: str) -> KubernetesEngine:
@@ -96,9 +96,9 @@ class LoopbackCluster:
 
     def _run_pods(self) -> None:
         workloads = {name_of(one): one for one in self.api.list(DEPLOYMENT)}
-        for name in self._servers.keys() - workloads:
-            self._servers.pop(name).close()
-        for name in workloads.keys() - self._servers:
+        for name in self.servers.keys() - workloads:
+            self.servers.pop(name).close()
+        for name in workloads.keys() - self.servers:
             self._start(name, workloads[name])
         for name in (name for name, one in workloads.items() if "status" not in one):
             host = self.api.get(SERVICE, NAMESPACE, name)["spec"]["clusterIP"]
@@ -119,7 +119,7 @@ class LoopbackCluster:
         (folder / "model-settings.json").write_text(
             json.dumps({"name": given["deployment"], "parameters": parameters})
         )
-        self._servers[name] = Process(
+        self.servers[name] = Process(
             [sys.executable, "-S", standin_server.__file__, str(folder)], folder / "log"
         )
 

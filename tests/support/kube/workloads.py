@@ -1,17 +1,18 @@
 """The Kubernetes backend on an in-memory API server, with simulated controllers and gateway."""
 
+from dataclasses import replace
 from datetime import timedelta
 
 from sluice_core.api.backends import BackendType, name_server
 from sluice_core.types import Revision
 from sluice_kube.resources import DEPLOYMENT, POD, SERVICE, name_of
 from sluice_operator.backend.objects import SERVER_LABEL
-from sluice_operator.controller.backend_move import BackendPair
+from sluice_operator.controller.backend_move import BackendPair, find_running
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
 from sluice_operator.kubernetes.engine import KINDS, KubernetesEngine
 from sluice_operator.kubernetes.readiness import get_revision
-from sluice_operator.kubernetes.routes import LoadedRoutes, find_route_map, read_upstreams
+from sluice_operator.kubernetes.routes import LoadedRoutes, read_upstreams
 
 from support.seldon.world import BEGINNING, NAMESPACE, SeldonWorld
 from support.seldon.world import DEPLOYMENT as NAME
@@ -56,8 +57,9 @@ class WorkloadWorld(SeldonWorld):
         self.watch()
 
     def engine(self, place=None, store=None) -> BackendPair:
+        place = replace(self.place, running=find_running(self.store, NAMESPACE, NAME))
         direct = KubernetesEngine(
-            self.place,
+            place,
             cluster=self.api,
             store=store or self.store,
             loaded=self.loaded,
@@ -88,7 +90,8 @@ class WorkloadWorld(SeldonWorld):
         super().paint(seconds)
         if not self.is_gateway_stuck:
             self.gateway = (
-                read_upstreams(find_route_map(self.store, NAMESPACE, NAME)) or Upstreams()
+                read_upstreams(self.loaded.find_requested(self.store, NAMESPACE, NAME))
+                or Upstreams()
             )
             self.loaded.report(NAMESPACE, {NAME: self.gateway.serial}, "")
 

@@ -7,12 +7,13 @@ STABLE, CANDIDATE = "churn-aaaaaaaa", "churn-bbbbbbbb"
 
 
 class Pod:
-    def __init__(self, weight, stable_seconds=0.01):
+    def __init__(self, weight, candidate_seconds=0.01):
         self.now, self.weight = 100.0, weight
         self.connections = AgentConnections(lambda: self.now)
-        first = self.open(STABLE)
-        self.now += stable_seconds
-        self.connections.close(first)
+        for revision, seconds in [(STABLE, 0.01), (CANDIDATE, candidate_seconds)] * 5:
+            earlier = self.open(revision)
+            self.now += seconds
+            self.connections.close(earlier)
 
     def open(self, revision, request_id=""):
         headers = {"seldon-internal-model": f"{revision}_1", "x-request-id": request_id}
@@ -44,13 +45,30 @@ def test_a_client_is_not_mistaken_for_a_copy_while_the_gateway_has_the_old_weigh
 
 
 @pytest.mark.parametrize(
-    ("weight", "stable_seconds", "verdict"),
-    [(50, 0.01, Yield.FAIL), (None, 0.01, Yield.FAIL), (50, 0.04, None), (100, 0.01, None)],
+    ("weight", "usual", "waited", "verdict"),
+    [
+        (50, 0.05, 0.6, Yield.FAIL),
+        (None, 0.05, 0.6, Yield.FAIL),
+        (50, 0.01, 4, Yield.FAIL),
+        (50, 0.01, 0.6, None),
+        (50, 0.05, 0.1, None),
+        (100, 0.05, 4, None),
+    ],
 )
-def test_a_backlog_fails_requests_only_if_stable_is_much_faster(weight, stable_seconds, verdict):
-    pod = Pod(weight, stable_seconds)
-    pod.crowd(CANDIDATE, seconds=0.6)
+def test_a_backlog_fails_requests_only_if_the_candidate_is_slower_or_hangs(
+    weight, usual, waited, verdict
+):
+    pod = Pod(weight, usual)
+    pod.crowd(CANDIDATE, waited)
     assert pod.decide(CANDIDATE) is verdict
+
+
+def test_a_hanging_canary_yields_to_other_deployments_but_not_if_it_is_alone():
+    pod = Pod(weight=50)
+    pod.crowd(CANDIDATE, seconds=60)
+    assert pod.decide(CANDIDATE) is None
+    pod.open("fraud-cccccccc")
+    assert pod.decide(CANDIDATE) is Yield.FAIL
 
 
 def test_a_stall_of_the_whole_process_is_not_blamed_on_the_candidate():

@@ -1,6 +1,7 @@
-"""Check that replicas follow the load on Seldon Core 2 without failing requests.
+"""Check that replicas follow the load  without failing requests.
 
-`SLUICE_STACK_SELDON=2.6.0 python tools/bench/stack/autoscaling.py [--quick]`
+`SLUICE_STACK_SELDON=2.6.0 python tools/bench/stack/autoscaling.py [--quick]`, or the same with
+`SLUICE_STACK_BACKEND=Kubernetes`
 
 The requirements are those of `seldon.py`. If the cluster has no external metrics API,
 `tests/support/stack/metrics_api.py` replaces prometheus-adapter. The model sleeps instead of
@@ -41,6 +42,8 @@ from support.gateway.users import (  # type: ignore[import-not-found]
 from support.house import ROOT, version  # type: ignore[import-not-found]
 from support.stack.image_pod import STRICT, kubectl  # type: ignore[import-not-found]
 from support.stack.installation import (  # type: ignore[import-not-found]
+    BACKEND,
+    HAS_SELDON,
     NAMESPACE,
     REAL_SELDON,
     Stack,
@@ -87,8 +90,12 @@ class Run:
         return next(str(one["reason"]) for one in conditions if one["type"] == "ScalingLimited")
 
     def count_replicas(self, role: str = "stable") -> int:
-        """Return Seldon's replica count for a revision on its own Server, or 0 until all load."""
+        """Return the replicas of a revision's own servers, or 0 until Seldon has loaded all."""
         name = self.read_status()[role]["name"]
+        if not HAS_SELDON:
+            return int(
+                self.stack.get("deployment", f"model-{name}")["status"].get("readyReplicas", 0)
+            )
         model = self.stack.get("model", name)
         ready = all(one["status"] == "True" for one in model["status"]["conditions"])
         return (
@@ -120,7 +127,7 @@ def main() -> int:
     """Measure, print and save the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="without candidates")
-    quick, release = parser.parse_args().quick, os.environ.get(REAL_SELDON, "double")
+    quick, release = parser.parse_args().quick, os.environ.get(REAL_SELDON, BACKEND or "double")
     has_adapter = bool(kubectl("get", "apiservice", API_SERVICE, "--ignore-not-found"))
     with tempfile.TemporaryDirectory(prefix="sluice-autoscaling-") as folder:
         stack = Stack(kubeconfig=kubeconfig_in(Path(folder)))

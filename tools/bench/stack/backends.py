@@ -67,7 +67,9 @@ def send(served: Served, region: str) -> tuple[float, dict[str, str]]:
 def shadows(served: Served, stable: str) -> Claims:
     """Compare stable's latency before and during a faulty shadow, which no gate removes."""
     for fault in ("slow", "hangs", "crashes"):
-        policy = build_policy({"pause": {}}, {"mirror": {"percent": 100}})
+        policy = build_policy(
+            {"pause": {}}, {"mirror": {"percent": 100}}, {"pause": {}}, {"setWeight": 1}
+        )
         if fault == "crashes":  # Seldon's shared server would end with stable in it
             policy["backend"] = served.backend | {"isolation": "Server"}
         served.apply(upload_faulty(served.cluster.shelf, fault), policy)

@@ -1,4 +1,4 @@
-"""Upgrade a running installation of commit 01d0ac0 during a canary, under load.
+"""Upgrade a running installation of commit e825806a during a canary, under load.
 
 `python tools/bench/stack/upgrade.py`
 
@@ -39,7 +39,7 @@ from support.stack.packages import Shelf  # type: ignore[import-not-found]
 from support.stack.rollout import Deployment  # type: ignore[import-not-found]
 from support.stack.training import BUCKET, Trainer  # type: ignore[import-not-found]
 
-COMMIT = "01d0ac0"
+COMMIT = "e825806a"
 NAME = "upgraded"
 IMAGES = {
     "operator": ("operator", "operator.image"),
@@ -51,7 +51,8 @@ IMAGES = {
 """The folder of each image's Dockerfile in that commit, and the Helm value that selects it."""
 SETTINGS = "--set=" + ",".join((*VALUES, "seldon.server.replicas=3", "seldon.gateway.replicas=2"))
 WRITE_PACKAGES = """
-import pathlib, sys, types, stack_packages
+import pathlib, sys, types
+from support.stack import packages as stack_packages
 stack_packages.Shelf.copy = lambda *_: None
 shelf = stack_packages.Shelf(trainer=types.SimpleNamespace(folder=pathlib.Path(sys.argv[1])))
 shelf.lay("stable"), shelf.lay("candidate")
@@ -113,7 +114,7 @@ def build_earlier_release(folder: Path) -> Path:
 
 def upload_earlier_packages(earlier: Path, shelf: Shelf) -> list[str]:
     """Write two packages with the earlier code, and return their URIs."""
-    paths = (*earlier.glob("*/src"), *earlier.glob("packages/*/src"), earlier / "tests" / "support")
+    paths = (*earlier.glob("*/src"), *earlier.glob("packages/*/src"), earlier / "tests")
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, paths))}
     folder, names = shelf.trainer.folder, ("stable", "candidate")
     subprocess.run([sys.executable, "-c", WRITE_PACKAGES, folder], env=environment, check=True)

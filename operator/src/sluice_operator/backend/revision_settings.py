@@ -36,6 +36,8 @@ def choose_secret(
     own Secret, or it could not be fetched again. During a rollout, a ready revision keeps its
     Secret because a change restarts its server. One that is not ready may need the new Secret.
     """
+    if held is None and (moving := target.running.get(revision.name)):
+        held = moving.secret_name
     is_free = held is None or follows_spec(target, routing, revision, seen)
     return target.secret_name if is_free else held or ""
 

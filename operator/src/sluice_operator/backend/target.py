@@ -1,5 +1,6 @@
 """The location of a ModelDeployment in a cluster, and the settings of its model servers."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from sluice_core.api.autoscaling import Autoscaling
@@ -12,6 +13,15 @@ class LedgerToken:
 
     secret: str
     key: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningRevision:
+    """The settings of a revision that a scaler or an earlier spec may have chosen."""
+
+    replicas: int
+    memory: str
+    secret_name: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +45,8 @@ class DeploymentTarget:
     """The ledger that model servers write predictions to. Empty disables recording."""
     ledger_token: LedgerToken | None = None
     """The token for Seldon Core 1 Pods. The Pods of a Server get theirs from the chart."""
+    running: Mapping[str, RunningRevision] = field(default_factory=dict)
+    """The revisions on either backend, whose settings a move carries over."""
 
 
 def build_target(

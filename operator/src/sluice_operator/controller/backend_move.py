@@ -11,10 +11,17 @@ from datetime import timedelta
 from sluice_core.api.backends import BackendType
 from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.errors import SluiceError
+from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, name_of
 
 from sluice_operator.backend.interface import Backend
+from sluice_operator.backend.objects import annotation
+from sluice_operator.backend.target import RunningRevision
+from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kubernetes.engine import KubernetesEngine
+from sluice_operator.kubernetes.readiness import get_revision
+from sluice_operator.kubernetes.render import MEMORY_ANNOTATION, SECRET_ANNOTATION
 from sluice_operator.rollout.conditions import Condition
+from sluice_operator.seldon.v2_autoscaling import count_replicas
 
 BACKEND_READY = "BackendReady"
 DRAIN_TIME = timedelta(seconds=20)
@@ -49,7 +56,11 @@ class BackendPair:
         if self.current is BackendType.KUBERNETES:
             return direct
         seen = self.seldon.observe(name)
-        return replace(seen, routes=None, error=direct.error) if direct.routes is None else seen
+        return (
+            replace(seen, routes=None, route_error=direct.route_error)
+            if direct.routes is None
+            else seen
+        )
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
         """See `ServingEngine.route`."""
@@ -117,6 +128,26 @@ class BackendPair:
     def _has_drained(self) -> bool:
         age = self.kubernetes.routes_age
         return age is not None and age >= DRAIN_TIME
+
+
+def find_running(store: ObjectCache, namespace: str, name: str) -> dict[str, RunningRevision]:
+    """Return `DeploymentTarget.running`."""
+    models = {
+        name_of(one): RunningRevision(
+            replicas=count_replicas(one),
+            memory=str(one["spec"].get("memory") or ""),
+            secret_name=one["spec"].get("secretName") or "",
+        )
+        for one in store.owned(SELDON_MODEL, namespace, name)
+    }
+    return models | {
+        get_revision(one): RunningRevision(
+            replicas=count_replicas(one),
+            memory=annotation(one, MEMORY_ANNOTATION),
+            secret_name=annotation(one, SECRET_ANNOTATION),
+        )
+        for one in store.owned(DEPLOYMENT, namespace, name)
+    }
 
 
 def _is_at_rest(routing: DesiredTraffic) -> bool:

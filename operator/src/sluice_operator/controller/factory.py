@@ -30,7 +30,7 @@ from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_operator.backend.interface import Backend
 from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
-from sluice_operator.controller.backend_move import BackendPair
+from sluice_operator.controller.backend_move import BackendPair, find_running
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.manager import Operator
@@ -55,7 +55,7 @@ from sluice_operator.evidence.prometheus.source import PrometheusCache, Promethe
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kubernetes.engine import KubernetesEngine
-from sluice_operator.kubernetes.routes import LoadedRoutes
+from sluice_operator.kubernetes.routes import LoadedRoutes, require_listed
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource, ServingEngine
@@ -147,6 +147,8 @@ class SharedClients:
 
         backend: Backend
         if self._may_move(body, spec):
+            require_listed(self.store, key[0])
+            target = replace(target, running=find_running(self.store, *key))
             backend = BackendPair(
                 seldon=self._open_seldon(target, BackendType.SELDON_V2, resolve),
                 kubernetes=KubernetesEngine(

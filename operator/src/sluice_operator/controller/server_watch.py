@@ -11,6 +11,7 @@ from itertools import product
 
 from sluice_base.backoff import compute_backoff
 from sluice_kube.client import KubernetesClient
+from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import POD, Kind
 
@@ -39,7 +40,10 @@ class ServerWatch:
             ClusterError: A list request failed.
         """
         for kind, namespace in product(KINDS, self.namespaces):
-            self._list(cluster, kind, namespace)
+            try:
+                self._list(cluster, kind, namespace)
+            except ForbiddenError as error:  # the other namespaces still need a leader
+                self.handler.report_problem(kind, namespace, str(error))
 
     def start(self, client: KubernetesClient, stop: threading.Event) -> None:
         """Start a thread for each kind and namespace. The client's timeout must outlast a watch."""

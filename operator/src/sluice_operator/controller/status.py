@@ -89,7 +89,8 @@ class StatusView:
         weight = observed_weight(self.status, self.seen)
         external = self.external
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
-        failures = self.seen.serving.error, self.stall.message, *troubles
+        serving = self.seen.serving
+        failures = serving.error, serving.route_error, self.stall.message, *troubles
         access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
         reports = external.registry, external.notifications, external.stream, external.governance
         return (*facts, weight, external.backend, *reports, *failures, *access)
@@ -308,7 +309,7 @@ def _traffic(status: Status, seen: Observation) -> Plain:
             "mirrorPercent": status.mirror,
             "peakWeight": status.peak_weight,
             "epoch": status.epoch,
-            "error": format_message(seen.serving.error) or None,
+            "error": format_message(seen.serving.error or seen.serving.route_error) or None,
         }
     )
 

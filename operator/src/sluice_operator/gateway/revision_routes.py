@@ -72,7 +72,7 @@ def _preview_routes(match: Json, testers: PreviewSettings | None) -> list[Json]:
 def _sticky_route(match: Json, revision: str, wanted: Routes) -> Json:
     header = {"name": ROUTE_HEADER, "string_match": {"exact": revision}}
     return {
-        "match": {**match, "headers": [header]},
+        "match": {**match, "headers": [*match.get("headers", ()), header]},
         "route": {"cluster": revision, **_route_options(wanted)},
         "response_headers_to_add": [_revision_header(revision)],
     }

@@ -1,5 +1,6 @@
 """The cluster gateway's routes for a deployment on the Kubernetes backend."""
 
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Annotated, Self
 
@@ -7,13 +8,23 @@ from pydantic import BaseModel, ConfigDict, Field, IPvAnyAddress, model_validato
 from sluice_core.api.backends import SERVER_PORT
 from sluice_core.types import Routes
 
-from sluice_operator.gateway.envoy_api import Json, build_header
+from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.gateway.preview import PreviewSettings
-from sluice_operator.gateway.revision_routes import build_revision_clusters, build_revision_routes
+from sluice_operator.gateway.revision_routes import (
+    build_cluster,
+    build_revision_clusters,
+    build_revision_routes,
+)
 from sluice_operator.gateway.traffic import NAME
 
 MAX_CONNECTIONS = 2048
 """Per revision, so that one that hangs cannot use up the gateway's memory."""
+
+MAX_SMALL_BYTES = 1 << 20
+MAX_LARGE_COPIES = 4
+LARGE_BUFFER_BYTES = 65 << 20
+"""Envoy stops reading a request while its copy cannot be sent, so a frozen shadow would block
+stable. Large copies get room for a whole body instead, and those beyond the limit are dropped."""
 
 _RETRY_POLICY = {
     "retry_on": "connect-failure,reset-before-request",
@@ -66,7 +77,10 @@ def build_upstream_clusters(upstreams: Upstreams) -> list[Json]:
     return [
         cluster
         for revision, address in sorted(upstreams.addresses.items())
-        for cluster in build_revision_clusters(revision, str(address), SERVER_PORT, MAX_CONNECTIONS)
+        for cluster in (
+            *build_revision_clusters(revision, str(address), SERVER_PORT, MAX_CONNECTIONS),
+            _build_large_cluster(revision, str(address)),
+        )
     ]
 
 
@@ -74,11 +88,31 @@ def build_upstream_host(
     deployment: str, domains: list[str], routes: Routes, testers: PreviewSettings | None
 ) -> Json:
     """Build a virtual host that splits the traffic itself."""
-    rules = (_NO_GRPC, *build_revision_routes(deployment, {"prefix": "/"}, routes, testers))
+    rules = build_revision_routes(deployment, {"prefix": "/"}, routes, testers)
+    if routes.mirror:
+        size = {"name": "content-length", "range_match": {"start": 0, "end": MAX_SMALL_BYTES + 1}}
+        large = replace(routes, mirror={_name_large(k): one for k, one in routes.mirror.items()})
+        rules = [
+            *build_revision_routes(deployment, {"prefix": "/", "headers": [size]}, routes, testers),
+            *build_revision_routes(deployment, {"prefix": "/"}, large, testers),
+        ]
     return {
         "name": deployment,
         "domains": domains,
         "retry_policy": _RETRY_POLICY,
         "response_headers_to_add": [_SERVICE_TIME],
-        "routes": [rule | {"name": deployment} for rule in rules],
+        "routes": [rule | {"name": deployment} for rule in (_NO_GRPC, *rules)],
     }
+
+
+def _name_large(revision: str) -> str:
+    return f"{revision}_large"
+
+
+def _build_large_cluster(revision: str, host: str) -> Json:
+    return build_typed(
+        "envoy.config.cluster.v3.Cluster",
+        **build_cluster(_name_large(revision), host, SERVER_PORT, MAX_CONNECTIONS)
+        | {"circuit_breakers": {"thresholds": [{"max_requests": MAX_LARGE_COPIES}]}},
+        per_connection_buffer_limit_bytes=LARGE_BUFFER_BYTES,
+    )

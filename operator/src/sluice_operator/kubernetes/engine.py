@@ -109,7 +109,7 @@ class KubernetesEngine:
     @property
     def routes_age(self) -> timedelta | None:
         """For how long the whole gateway has had the requested routes. None until it has them."""
-        if find_route_map(self._store, *self._key) is None:
+        if self._loaded.find_requested(self._store, *self._key) is None:
             return timedelta.max
         return self._loaded.find_age(*self._key, self._read_upstreams().serial)
 
@@ -123,7 +123,7 @@ class KubernetesEngine:
             failed=found.failed,
             waiting=found.waiting,
             routes=self._read_upstreams().routes if is_loaded else None,
-            error="" if is_loaded else self._loaded.get_problem(self._target.namespace),
+            route_error="" if is_loaded else self._loaded.get_problem(self._target.namespace),
             limit=limit.message,
             limit_reason=limit.reason,
         )
@@ -168,7 +168,7 @@ class KubernetesEngine:
         return {get_revision(one): one for one in self._list(kind) if not is_terminating(one)}
 
     def _read_upstreams(self) -> Upstreams:
-        return read_upstreams(find_route_map(self._store, *self._key)) or Upstreams()
+        return read_upstreams(self._loaded.find_requested(self._store, *self._key)) or Upstreams()
 
     def _read_addresses(self) -> dict[str, str]:
         services = self._index(SERVICE).items()
@@ -187,7 +187,7 @@ class KubernetesEngine:
         return find_limit(self._target, self._list(AUTOSCALER)) or ScalingLimit()
 
     def _write_routes(self, routing: DesiredTraffic, held: Object | None) -> None:
-        present, ready = read_upstreams(held) or Upstreams(), self._find_readiness().ready
+        present, ready = self._read_upstreams(), self._find_readiness().ready
         addresses: dict[str, object] = {
             name: one
             for name, one in present.addresses.items()
@@ -195,6 +195,7 @@ class KubernetesEngine:
         }
         addresses |= self._read_addresses()
         if held is None and not (addresses and routing.revisions):
+            self._loaded.request(*self._key, None)
             return
         routes = routing.routes
         if revisions_not_ready(routing, present.routes, ready) or routes.weights.keys() - addresses:
@@ -215,6 +216,9 @@ class KubernetesEngine:
             fenced=True,
         )
         self._writer.write(desired, held)
+        if written := find_route_map(self._store, *self._key):
+            own = {**written, "data": desired.spec}
+            self._loaded.request(*self._key, own if routing.revisions else None)
 
     def _write_revisions(self, routing: DesiredTraffic) -> list[SluiceError]:
         template = self._store.get(POD_TEMPLATE, self._target.namespace, SERVER_TEMPLATE)

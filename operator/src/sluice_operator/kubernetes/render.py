@@ -129,6 +129,8 @@ class Renderer:
             annotation(present, key) if present else None
             for key in (SECRET_ANNOTATION, MEMORY_ANNOTATION, TRIED_ANNOTATION)
         )
+        if memory is None and name in target.running:
+            memory = target.running[name].memory
         if memory is None or follows_spec(target, routing, revision, seen):
             memory = target.memory
         settings = {
@@ -146,6 +148,8 @@ class Renderer:
         stable, scaling = self.routing.stable or revision, self.target.autoscaling
         like = self.workloads.get(revision.name) or self.workloads.get(stable.name)
         least = scaling.min_replicas if scaling else 1
+        if like is None and (moving := self.target.running.get(stable.name)):
+            return max(moving.replicas, least)
         return max(int(like["spec"]["replicas"]) if like else 0, least)
 
     def _render_pod(

@@ -5,14 +5,18 @@ namespace, delivers them, and confirms each once all ready Pods have it.
 """
 
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import lru_cache
 
-from sluice_kube.resources import CONFIG_MAP, Object, name_of
+from sluice_kube.errors import ForbiddenError
+from sluice_kube.resources import CONFIG_MAP, MODEL_DEPLOYMENT, POD, Object, name_of
 
+from sluice_operator.backend.objects import read_owner_uid
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS
 
 ROUTES_KEY = "routes.json"
 
@@ -41,13 +45,40 @@ def _parse(text: str) -> Upstreams | None:
         return None
 
 
+def require_listed(store: ObjectCache, namespace: str) -> None:
+    """Raise `ForbiddenError` while the cache may lack the routes of a namespace."""
+    for kind in (*SERVER_KINDS, POD_TEMPLATE, POD):
+        if problem := store.find_problem(kind, namespace):
+            raise ForbiddenError(problem)
+
+
 class LoadedRoutes:
-    """Written by the thread of each gateway, and read by all workers."""
+    """The routes that workers have requested, and those that the gateways have confirmed."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._since: dict[str, dict[tuple[str, str], float]] = {}
         self._problems: dict[str, str] = {}
+        self._requested = defaultdict[str, dict[str, Object]](dict)
+
+    def request(self, namespace: str, deployment: str, route_map: Object | None) -> None:
+        """Keep a ConfigMap as this leader has written it. Edits by others then move no traffic."""
+        if route_map is None:
+            self._requested[namespace].pop(deployment, None)
+        else:
+            self._requested[namespace][deployment] = route_map
+
+    def find_requested(self, store: ObjectCache, namespace: str, deployment: str) -> Object | None:
+        """Return the ConfigMap that this leader wrote last, or else the stored one."""
+        own = self._requested[namespace].get(deployment)
+        owner = store.get(MODEL_DEPLOYMENT, namespace, deployment)
+        is_recreated = own and owner and read_owner_uid(own) != owner["metadata"]["uid"]
+        return own if own and not is_recreated else find_route_map(store, namespace, deployment)
+
+    def forget(self, namespace: str) -> None:
+        """Discard everything, because another replica may lead."""
+        self._requested.pop(namespace, None)
+        self.report(namespace, {}, "")
 
     def report(self, namespace: str, serials: Mapping[str, str], problem: str) -> set[str]:
         """Store each deployment's confirmed `Upstreams.serial`, and return those that changed."""

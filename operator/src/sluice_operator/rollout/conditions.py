@@ -310,7 +310,7 @@ def _format_readiness(name: str, serving: ServingStatus) -> str:
 def _format_drift(status: Status, serving: ServingStatus) -> str:
     """Describe how the router's routes differ from the desired ones."""
     if serving.routes is None:
-        return serving.error or "the router's routes cannot be read"
+        return serving.error or serving.route_error or "the router's routes cannot be read"
     wanted = _format_routes(status.routing.routes)
     return (
         f"the desired traffic is {wanted}, but the router reports {_format_routes(serving.routes)}"

@@ -1,17 +1,19 @@
 """Detects an outage that stable and the candidate share, which is no evidence against either."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from sluice_core.api.metric import Metric
+from sluice_core.api.metric import BURST_METRICS, Metric
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, Observation, Window
 
 from sluice_operator.rollout.status import PauseReason, Status
+from sluice_operator.rollout.users import reset_step_safety
 
 MAX_OUTAGES = 3
 """The limit ends an attempt whose candidate causes the outages, such as by crashing its server."""
-MIN_REQUESTS = 10
+MIN_REQUESTS, MIN_CANDIDATE_REQUESTS = 10, 3
 FAILED_SHARE = 0.5
 
 
@@ -29,7 +31,11 @@ def is_outage_shared(spec: Spec, status: Status, seen: Observation) -> bool:
     serving, both = seen.serving, {status.stable.name, status.candidate.name}
     if both.isdisjoint(serving.ready):
         return not serving.error and both.isdisjoint(serving.starting)
-    is_candidate_failing = any(_is_failing(one.candidate, 1) for one in _list_errors(spec, seen))
+    if spec.fallback is not None:
+        return False  # stable gets the requests that the candidate fails, which can overload it
+    is_candidate_failing = any(
+        _is_failing(one.candidate, MIN_CANDIDATE_REQUESTS) for one in _list_errors(spec, seen)
+    )
     return is_candidate_failing and is_stable_failing(spec, status, seen)
 
 
@@ -50,3 +56,15 @@ def _list_errors(spec: Spec, seen: Observation) -> Iterator[Window]:
 
 def _is_failing(arm: Arm | None, least: int) -> bool:
     return arm is not None and arm.total >= least and arm.bad >= FAILED_SHARE * arm.total
+
+
+def end_interruption(spec: Spec, status: Status) -> Status:
+    """Restore the traffic. Failures that both revisions share can make any candidate look safe.
+
+    The outage may have begun in a window that was counted, so safety must be proven again.
+    """
+    if (held := status.interruption) is None:
+        return status
+    names = {gate.name for gate in spec.gates if gate.metric in BURST_METRICS}
+    gates = {k: reset_step_safety(one) if k in names else one for k, one in status.gates.items()}
+    return replace(status, interruption=None, weight=held.weight, mirror=held.mirror, gates=gates)

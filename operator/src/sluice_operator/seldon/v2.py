@@ -215,6 +215,8 @@ def _replicas(context: RenderContext, name: str, revision: Revision, server: str
         return {"replicas": capacity.replicas_for(wanted) if capacity else wanted}
     like = context.present.get(stable.name) if stable and name not in context.present else None
     replicas = (like.get("spec") or {}).get("replicas") if like else None
+    if name not in context.present and (moving := context.target.running.get(revision.name)):
+        replicas = moving.replicas
     if replicas and (
         capacity := find_capacity(context.seen.servers, revision.requirements, server)
     ):
@@ -247,7 +249,8 @@ def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject 
         return _server(context, model), model
     stable = context.routing.stable
     assert stable is not None
-    inherited = count_replicas(context.present.get(stable.name))
+    moving = context.target.running.get(stable.name)
+    inherited = moving.replicas if moving else count_replicas(context.present.get(stable.name))
     replicas = min(max(inherited, scaling.min_replicas), scaling.max_replicas)
     spec = {"capabilities": [model.name], "replicas": replicas + count_spare(context.seen)}
     if model.name not in context.present or model.spec["server"] == model.name:

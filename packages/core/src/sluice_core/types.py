@@ -194,6 +194,8 @@ class ServingStatus:
     """The routes that the router reports, or None if they cannot be read."""
     error: str = ""
     """Why part of the state could not be read. Empty if there was no error."""
+    route_error: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """Why `routes` is None, although the state of the revisions is known."""
     limit: str = ""
     """Why fewer replicas run than requested. Empty if all run."""
     limit_reason: Annotated[str, Field(exclude_if=lambda word: word == _TOO_FEW)] = _TOO_FEW

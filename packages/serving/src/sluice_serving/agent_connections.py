@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from http import HTTPStatus
+from statistics import median
 
 from sluice_serving.errors import HttpError
 from sluice_serving.request_id import REQUEST_ID_HEADER
@@ -32,6 +33,8 @@ SLOWER = 3
 PATIENCE_SECONDS = 0.25
 STALLED_SECONDS = 1.0
 """After this wait, a shadow also yields if stable got the original request in another Pod."""
+HUNG_SECONDS = 3.0
+MIN_SAMPLES = 5
 RECENT_SECONDS = 30.0
 
 
@@ -48,8 +51,8 @@ class _Revision:
     name: str
     held: dict["Connection", float] = field(default_factory=dict)
     """The arrival time of each request that holds a connection, oldest first."""
-    seconds: float = 0.0
-    """The recent mean time per request, without its wait for earlier ones."""
+    seconds: deque[float] = field(default_factory=lambda: deque(maxlen=256))
+    """The time of each recent request, divided by its place in the queue."""
     arrived_at: float = 0.0
     request_ids: deque[str] = field(default_factory=lambda: deque(maxlen=256))
     """The latest ones. A request whose ID stable has too is a copy."""
@@ -101,8 +104,7 @@ class AgentConnections:
         own = connection.revision
         if (arrived_at := own.held.pop(connection, None)) is not None:
             self._held -= 1
-            seconds = (self._clock() - arrived_at) / connection.place
-            own.seconds += (seconds - own.seconds) / 8 if own.seconds else seconds
+            own.seconds.append((self._clock() - arrived_at) / connection.place)
 
     def decide(self, connection: Connection, *, can_detach: bool) -> Yield | None:
         """Return how an open request must yield now, if at all."""
@@ -114,10 +116,11 @@ class AgentConnections:
         is_blocking = waited > STALLED_SECONDS and any(self._list_others(own))
         if connection.is_shadow and can_detach and (is_copy or is_blocking):
             return Yield.DETACH
-        if stable is None or len(own.held) <= CROWDED // 2:
+        if len(own.held) <= CROWDED // 2 or waited <= PATIENCE_SECONDS:
             return None
-        usual = SLOWER * max(stable.seconds * len(own.held), _find_wait(stable, now))
-        return Yield.FAIL if waited > max(PATIENCE_SECONDS, usual) else None
+        if stable is None:  # without a comparison, a large request may need this long
+            return Yield.FAIL if is_blocking and can_detach and waited > HUNG_SECONDS else None
+        return Yield.FAIL if _is_slower(own, stable, now) else None
 
     async def serve(
         self,
@@ -183,6 +186,15 @@ class AgentConnections:
     def _find_sibling(self, own: _Revision) -> _Revision | None:
         siblings = (one for one in self._list_others(own) if one.deployment == own.deployment)
         return max(siblings, key=lambda one: one.arrived_at, default=None)
+
+
+def _is_slower(own: _Revision, stable: _Revision, now: float) -> bool:
+    """Return whether the candidate hangs or is usually slow. Stable has slow requests too."""
+    longest = max((_find_wait(stable, now), *stable.seconds))
+    if _find_wait(own, now) > max(HUNG_SECONDS, SLOWER * longest):
+        return True
+    has_samples = min(len(own.seconds), len(stable.seconds)) >= MIN_SAMPLES
+    return has_samples and median(own.seconds) > SLOWER * median(stable.seconds)
 
 
 def _find_wait(revision: _Revision, now: float) -> float:

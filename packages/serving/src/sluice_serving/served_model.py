@@ -233,8 +233,14 @@ class ServedModel:
         until = time.monotonic() + WARM_UP_SECONDS
         for example in self.examples.values():
             with suppress(ServingError, HttpError, InvalidBodyError):
-                body = parse_body(orjson.dumps(example), {}, only_v2=False)
-                await self._handle(self.service, body.to_request({FALLBACK_HEADER: PREVIEW}))
+                request = parse_body(orjson.dumps(example), {}).to_request(
+                    {FALLBACK_HEADER: PREVIEW}
+                )
+                if self.service.lookup is not None:  # the scheduler would count a failed lookup
+                    await asyncio.to_thread(
+                        self.service.read_inputs, request, read_identity(request)
+                    )
+                await self._handle(self.service, request)
             if time.monotonic() > until:
                 break
 

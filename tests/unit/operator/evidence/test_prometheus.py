@@ -31,6 +31,26 @@ def test_counting_starts_at_the_newest_scrape_of_both(story):
     assert window.cursor.startswith(str(story.at(1)))
 
 
+@pytest.mark.parametrize(
+    ("exporters", "candidate"), [((STABLE, CANDIDATE), (7, 7)), ((STABLE,), (0, 0))]
+)
+def test_cancelled_requests_count_if_both_revisions_run_the_sluice_runtime(
+    story, exporters, candidate
+):
+    def scrape_runtime(second, failed):
+        for name in exporters:
+            labels = {"revision": name, "outcome": "failed"}
+            story.memory.add("sluice_requests_total", labels, story.at(second), failed)
+
+    scrape_runtime(1, 0)
+    source = source_on(story.memory)
+    begin = ask(source).cursor
+    story.both(6, stable=1000, candidate=10)  # the agent has counted none of them
+    scrape_runtime(6, 7)
+    story.go(7)
+    assert counts(ask(source, cursor=begin))[1] == candidate
+
+
 def test_a_window_ends_where_both_revisions_were_scraped(story):
     source = source_on(story.memory)
     begin = ask(source).cursor
@@ -378,7 +398,7 @@ def test_gates_with_the_same_query_share_one_request(story):
     story.memory.queries.clear()
     questions = tuple(question(gate=f"g{n}", cursor=cursor) for n in range(5))
     assert len(source.windows("churn", questions)) == 5
-    assert len(story.memory.queries) == 1
+    assert len(story.memory.queries) == 2  # the runtime's counters, then the agent's
 
 
 def test_buckets_that_contradict_each_other_are_an_error(story):

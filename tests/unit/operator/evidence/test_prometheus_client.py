@@ -251,7 +251,7 @@ def test_many_threads_share_one_fetch():
     go_on.set()
     for thread in threads:
         thread.join()
-    assert len(asked) == 1
+    assert len(asked) == 2  # the runtime's counters, then the agent's
     assert len(windows) == 16
     assert all(window == windows[0] for window in windows)
     assert not windows[0][0].error

@@ -1,14 +1,18 @@
 """A deployment moves between Seldon and the Kubernetes backend without a gap."""
 
+from dataclasses import replace
+
 import pytest
 from sluice_core.api.backends import BackendType, name_server
 from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL
+from sluice_operator.controller.backend_move import find_running
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
 from support.kube.workloads import WorkloadWorld
 from support.messages import raises
 from support.seldon.world import NAMESPACE, ONE, TWO, only
+from support.seldon_double.secret import SECRET
 
 SELDON, KUBERNETES = BackendType.SELDON_V2, BackendType.KUBERNETES
 ALONE = DesiredTraffic(stable=ONE, epoch=1)
@@ -83,3 +87,27 @@ def test_a_backend_that_is_not_installed_does_not_fail_stable():
     with raises(SpecError, "BackendNotInstalled", "global.backend") as caught:
         world.engine().route("churn", ALONE)
     assert (caught.value.revision, world.run(ALONE).routes) == ("", only(ONE.name))
+
+
+@both_ways
+def test_stable_moves_with_its_own_settings_while_the_spec_names_a_rejected_model(source, target):
+    world = WorkloadWorld()
+    secret = {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "own", "namespace": NAMESPACE},
+    }
+    world.cluster.create(
+        SECRET, secret | {"stringData": {"s3": "{name: s3, type: s3, parameters: {}}"}}
+    )
+    world.wanted = source
+    world.place = replace(world.place, replicas=6, memory="4Gi", secret_name="own")
+    world.run(ALONE)
+    before = find_running(world.store, NAMESPACE, "churn")[ONE.name]
+    world.place = replace(world.place, replicas=None, secret_name="other", secret_for=TWO.uri)
+    world.wanted, world.has_served = target, True
+    assert_served(world, ALONE)
+    assert (read_reason(world), find_running(world.store, NAMESPACE, "churn")[ONE.name]) == (
+        target,
+        before,
+    )

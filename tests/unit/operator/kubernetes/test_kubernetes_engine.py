@@ -13,6 +13,7 @@ from sluice_kube.errors import ConflictError
 from sluice_kube.resources import AUTOSCALER, CONFIG_MAP, DEPLOYMENT, POD, SERVICE
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
+from sluice_operator.kubernetes.routes import read_upstreams
 from support.kube.faults import Killed
 from support.kube.workloads import WorkloadWorld
 from support.messages import raises
@@ -119,6 +120,7 @@ def test_a_kill_after_any_write_leaves_no_orphan_and_no_route_without_a_server()
             try:
                 world.route(routing)
             except Killed:
+                world.loaded.forget(NAMESPACE)
                 world.store = ObjectCache()
             routed = set(map(name_server, world.gateway.weights))
             assert routed <= set(world.names(DEPLOYMENT)) & set(world.names(SERVICE))
@@ -129,15 +131,21 @@ def test_a_kill_after_any_write_leaves_no_orphan_and_no_route_without_a_server()
     assert 20 < writes < 99
 
 
-@pytest.mark.parametrize("text", ["{", '{"weights": {"other": 100}}'])
-def test_damaged_routes_are_restored(world, text):
+@pytest.mark.parametrize(
+    "text",
+    ["{", '{"weights": {"other": 100}}', '{"weights": {"x": 100}, "addresses": {"x": "10.9.9.9"}}'],
+)
+def test_edited_routes_move_no_traffic_and_are_restored(world, text):
     world.cluster.edit(
         CONFIG_MAP,
         NAMESPACE,
         "model-churn-routes",
         lambda one: one.update(data={"routes.json": text}),
     )
-    assert world.run(ALONE).routes == only(ONE.name)
+    world.paint()
+    assert world.gateway.routes == only(ONE.name)
+    world.run(ALONE, turns=1)
+    assert read_upstreams(world.body(CONFIG_MAP, "model-churn-routes")).routes == only(ONE.name)
 
 
 @pytest.mark.parametrize(

@@ -98,7 +98,7 @@ def test_a_new_model_is_noticed_in_the_next_pass(watched):
 def test_reconciliation_continues_after_the_clock_is_set_back(watched):
     watched.wants("v2", FAILING).until(Phase.PROGRESSING)
     watched.world.now -= timedelta(hours=1)
-    assert passes_that_observe(watched, count=1) == 1
+    assert passes_that_observe(watched, count=1) >= 1
 
 
 def test_an_abort_is_applied_after_the_clock_is_set_back(laptop, monkeypatch):

@@ -52,7 +52,8 @@ def test_briefly_unavailable_servers_cause_no_rollback_after_a_suspend(laptop):
 
 def test_a_server_that_stays_unavailable_times_out_however_slow_the_loop_is(laptop):
     laptop.wants("v2").until(Phase.PROGRESSING)
-    laptop.world.dozing = True
+    candidate = laptop.status.candidate
+    laptop.world.running[candidate.name] = candidate.uri, laptop.world.now + timedelta(days=1)
     for _ in range(6):
         laptop.look()
         laptop.pass_time(timedelta(seconds=30))

@@ -121,6 +121,7 @@ class Gateways:
                 namespace,
                 require_access=required,
                 has_seldon=self.has_seldon,
+                routes=self.loaded,
             )
             sync, synced_at = (
                 GatewaySync(reader, delivery, require_access=required),
@@ -129,7 +130,7 @@ class Gateways:
             self._reports.pop(namespace, None)
             self._users.pop(namespace, None)
             self._previews.pop(namespace, None)
-            self.loaded.report(namespace, {}, "")
+            self.loaded.forget(namespace)
             watch = UserWatch(delivery.find_named_rollouts)
             while not stop.wait(PASS_SECONDS) and is_leading():
                 synced_at = self._step(sync, watch, namespace, synced_at)

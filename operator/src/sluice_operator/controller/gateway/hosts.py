@@ -29,7 +29,11 @@ from sluice_operator.gateway.preview import read_preview
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.routes import find_route_map, read_upstreams
+from sluice_operator.kubernetes.routes import (
+    LoadedRoutes,
+    read_upstreams,
+    require_listed,
+)
 
 REFRESH_SECONDS = 5.0
 """The interval between reads of a Secret. A watch would require permission to list Secrets."""
@@ -68,9 +72,11 @@ class HostReader:
         *,
         require_access: bool,
         has_seldon: bool = True,
+        routes: LoadedRoutes | None = None,
     ) -> None:
         self._cluster, self._store, self._namespace = cluster, store, namespace
         self._require_access, self.has_seldon = require_access, has_seldon
+        self._routes = routes or LoadedRoutes()
         self.route_versions: dict[str, int] = {}
         """The resourceVersion of each ConfigMap with routes in the last `read`, by its UID."""
         self._secrets: dict[str, _TokenSecret] = {}
@@ -86,7 +92,10 @@ class HostReader:
             ClusterError: The API server is unavailable. This must not revoke any token.
         """
         self._refresh_secrets({_find_secret(body) for body in bodies.values()} - {""}, now)
-        maps = {name: find_route_map(self._store, self._namespace, name) for name in bodies}
+        require_listed(self._store, self._namespace)
+        maps = {
+            name: self._routes.find_requested(self._store, self._namespace, name) for name in bodies
+        }
         self.route_versions = {
             one["metadata"]["uid"]: resource_version(one) for one in maps.values() if one
         }

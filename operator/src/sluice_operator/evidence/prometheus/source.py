@@ -202,6 +202,7 @@ class PrometheusEvidence:
         """
         self._prometheus = prometheus
         self._metrics = metrics
+        self._better: SampleSnapshot | None = None
         self._chosen: dict[str, MetricNames] = {}
         """The metrics of the gates that have read `better_requests`."""
         self._labels = dict(labels or {})
@@ -209,6 +210,7 @@ class PrometheusEvidence:
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. A query without a cursor starts counting now."""
         known: dict[tuple[object, ...], CountResult] = {}
+        self._better = None
         return tuple(self._window(question, known) for question in questions)
 
     def format_query(self, question: GateQuery) -> str:
@@ -263,7 +265,8 @@ class PrometheusEvidence:
         family = self._metrics.better_requests
         if family is None or not isinstance(query, ErrorQuery):
             return query
-        groups = self._prometheus.snapshot(ErrorQuery(family)).groups
+        self._better = self._better or self._prometheus.snapshot(ErrorQuery(family))
+        groups = self._better.groups
         for name in counted_revisions(question):
             if not any(one.has_labels(self._labels) for one in groups.get(name, ())):
                 return query

@@ -30,6 +30,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
+from sluice_operator.rollout.shared_outage import end_interruption
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
 
 _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
@@ -57,7 +58,7 @@ def apply_user_action(spec: Spec, status: Status, seen: Observation) -> RuleResu
         status=status, events=(build_ignored_event(action, seen, _format_mismatch(status)),)
     )
     handle = _ignore_other_step if _is_for_other_step(status, action) else _HANDLERS[action.verb]
-    is_held = status.interruption is not None and action.verb in ENDS_STEP
+    is_held = status.interruption is not None and action.verb in ENDS_STEP - {ActionVerb.RESUME}
     result = (None if is_held else handle(spec, status, action, seen)) or ignored
     skipped = tuple(build_ignored_event(one, seen, format_superseded(action)) for one in late)
     return replace(result, events=(*skipped, *result.events))
@@ -148,7 +149,7 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
         text = f"is not possible: run `sluice rollout accept {status.deployment}`, or abort"
         why = Message("AcceptanceRequired", text)
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
-    return resume_rollout(status, seen, _format_cause(action))
+    return resume_rollout(end_interruption(spec, status), seen, _format_cause(action))
 
 
 def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:

@@ -12,7 +12,11 @@ from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.result import RuleResult, start_rollback, stay, with_event
 from sluice_operator.rollout.sample_ratio import SETTLING_TIME
-from sluice_operator.rollout.shared_outage import is_outage_shared, is_stable_failing
+from sluice_operator.rollout.shared_outage import (
+    end_interruption,
+    is_outage_shared,
+    is_stable_failing,
+)
 from sluice_operator.rollout.status import Interruption, Pause, PauseReason, Recovery, Status
 
 
@@ -28,7 +32,7 @@ def wait_out_shared_outage(spec: Spec, status: Status, seen: Observation) -> Rul
         held = replace(held, recovery=recovery, since=seen.now)
     waited = seen.now - held.since
     if recovery is Recovery.SETTLING and waited >= SETTLING_TIME:
-        return _resume(status, held, seen)
+        return _resume(end_interruption(spec, status), held, seen)
     if recovery is Recovery.STABLE_ONLY and waited > spec.progress_deadline:
         outage, limit = format_outage(name, seen.serving), format_duration(spec.progress_deadline)
         text = f"Stable recovered from an outage {limit} ago, but {outage}"
@@ -79,17 +83,18 @@ def _describe(status: Status, seen: Observation) -> Message:
     text = (
         "Both revisions failed at once, which does not count against the candidate. It has no"
         f" traffic until {format_duration(SETTLING_TIME)} after they recover (outage"
-        f" {status.outages} of at most {seen.max_outages})"
+        f" {status.outages} of at most {seen.max_outages}). To continue sooner, run"
+        f" `sluice rollout resume {status.deployment}`"
     )
     return Message("SharedOutage", text, outages=status.outages)
 
 
 def _resume(status: Status, held: Interruption, seen: Observation) -> RuleResult:
     assert status.pause is not None
-    after = replace(status, interruption=None, weight=held.weight, mirror=held.mirror)
+
     if held.pause is None:
-        return resume_rollout(after, seen, Message("OutageEnded", "Resumed after the outage"))
+        return resume_rollout(status, seen, Message("OutageEnded", "Resumed after the outage"))
     text = f"The outage has ended, and the rollout is still paused ({held.pause})"
     message = Message("PausedAfterOutage", text, reason=held.pause)
     pause = replace(status.pause, reason=held.pause, message=message)
-    return with_event(replace(after, pause=pause), seen.now, "Paused", message)
+    return with_event(replace(status, pause=pause), seen.now, "Paused", message)

@@ -128,7 +128,8 @@ def _find_long_outage(
     spec: Spec, status: Status, judged: Revision, seen: Observation
 ) -> str | None:
     """Detect a long outage. A restarted candidate without traffic gets the progress deadline."""
-    since, routes = status.unready_since, seen.serving.routes
+    since = status.unready_since
+    routes = status.routing.routes if seen.serving.route_error else seen.serving.routes
     if since is None or routes is None or seen.serving.error:
         return None
     name = judged.name

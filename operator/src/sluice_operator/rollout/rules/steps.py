@@ -106,7 +106,7 @@ def wait_for_router(spec: Spec, status: Status, seen: Observation) -> RuleResult
     if status.drift_since is None:
         return None
     if is_routing_stalled(spec, status, seen.serving, seen.now):
-        error = seen.serving.error
+        error = seen.serving.error or seen.serving.route_error
         text = (
             "The router has not applied the desired traffic split:"
             f" {error or 'it reports different routes'}"

@@ -48,7 +48,8 @@ _CODES: Final[dict[type[errors.SluiceError], tuple[str, ...]]] = {
         "ViewSourceChanged",
     ),
     errors.NotFoundError: (
-        "AttemptNotFound", "BackupNotFound", "BucketNotFound", "ComponentNotInstalled",
+        "AttemptNotFound", "BackendNotInstalled",
+        "BackupNotFound", "BucketNotFound", "ComponentNotInstalled",
         "CronJobNotFound", "DecisionNotFound", "DeploymentNotFound", "DestinationNotFound",
         "EmptyWorkspace", "ErasureListNotFound", "ErasureNotFound", "EstimatorNotFound",
         "FileNotFound", "IncidentNotFound", "KeyNotFound", "KindNotInstalled", "KubeflowNotFound",
