@@ -1,7 +1,10 @@
 """A candidate yields the connections of Seldon's agent, and stable never does."""
 
+import asyncio
+
 import pytest
 from sluice_serving.agent_connections import CROWDED, AgentConnections, Yield
+from sluice_serving.errors import HttpError
 
 STABLE, CANDIDATE = "churn-aaaaaaaa", "churn-bbbbbbbb"
 
@@ -61,6 +64,15 @@ def test_a_backlog_fails_requests_only_if_the_candidate_is_slower_or_hangs(
     pod = Pod(weight, usual)
     pod.crowd(CANDIDATE, waited)
     assert pod.decide(CANDIDATE) is verdict
+
+
+def test_requests_that_yielded_do_not_make_a_slow_candidate_seem_fast():
+    pod = Pod(weight=50, candidate_seconds=0.05)
+    pod.crowd(CANDIDATE, seconds=0.6)
+    headers = {"seldon-internal-model": f"{CANDIDATE}_1", "x-sluice-candidate": f"{CANDIDATE}=50"}
+    for _ in range(20):
+        with pytest.raises(HttpError, match="cannot keep up"):
+            asyncio.run(pod.connections.serve(headers, lambda: asyncio.sleep(0), None))
 
 
 def test_a_hanging_canary_yields_to_other_deployments_but_not_if_it_is_alone():

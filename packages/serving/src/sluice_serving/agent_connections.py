@@ -99,12 +99,13 @@ class AgentConnections:
         self._held += 1
         return connection
 
-    def close(self, connection: Connection) -> None:
+    def close(self, connection: Connection, *, has_yielded: bool = False) -> None:
         """Note that a request has its response. Safe to repeat."""
         own = connection.revision
         if (arrived_at := own.held.pop(connection, None)) is not None:
             self._held -= 1
-            own.seconds.append((self._clock() - arrived_at) / connection.place)
+            if not has_yielded:  # an early response would make the model seem fast
+                own.seconds.append((self._clock() - arrived_at) / connection.place)
 
     def decide(self, connection: Connection, *, can_detach: bool) -> Yield | None:
         """Return how an open request must yield now, if at all."""
@@ -151,7 +152,7 @@ class AgentConnections:
         while not (verdict := self.decide(connection, can_detach=detach is not None)):
             if (await asyncio.wait([task], timeout=PATIENCE_SECONDS / 2))[0]:
                 return task.result()
-        self.close(connection)
+        self.close(connection, has_yielded=True)
         if verdict is Yield.DETACH and detach:
             await detach()
             return await task
