@@ -22,7 +22,14 @@ from support.house import version
 from support.stack.add_ons import enforcing_policies
 from support.stack.console import ACCOUNT, open_local_console, open_pod_console
 from support.stack.image_pod import Container, Pod, kubectl
-from support.stack.installation import NAMESPACE, Object, Stack, connect_gateway
+from support.stack.installation import (
+    HAS_SELDON,
+    NAMESPACE,
+    ROUTE_HEADER,
+    Object,
+    Stack,
+    connect_gateway,
+)
 from support.stack.loyalty import VIEW, deploy_loyalty
 from support.stack.rollout import BETTER, ERRORS, Deployment
 from support.stack.stages import HEAD, ROLES, STAGING, Stages
@@ -60,12 +67,14 @@ def ask(gateway: httpx.Client, user: str, request_id: str = "") -> str:
     body = request_of(PLAN) | ({"id": request_id} if request_id else {})
     answer = gateway.post(f"/v2/models/{MODEL}/infer", json=body, headers={"x-sluice-user": user})
     assert answer.is_success, answer.text
-    return str(answer.headers["x-seldon-route"].strip(":").partition("_")[0])
+    return str(answer.headers[ROUTE_HEADER].strip(":").partition("_")[0])
 
 
 def list_servers() -> set[str]:
-    names = kubectl("get", "models", *IN_PRODUCTION, "-o=jsonpath={.items[*].metadata.name}")
-    return {name for name in names.split() if name.startswith(f"{MODEL}-")}
+    kind = "models" if HAS_SELDON else "deployments"
+    found = kubectl("get", kind, *IN_PRODUCTION, "-o=jsonpath={.items[*].metadata.name}")
+    names = (name.removeprefix("model-") for name in found.split())
+    return {name for name in names if name.startswith(f"{MODEL}-")}
 
 
 def await_unmet(deployment: Deployment, *names: str) -> None:
@@ -161,7 +170,8 @@ def test_a_pull_request_is_compared_with_the_model_in_production(stages, product
 
 
 def test_the_merged_model_passes_staging_and_the_operator_signs_the_result(stages) -> None:
-    url = f"http://seldon-mesh.{STAGING}/v2/models/{{model}}/infer"
+    host = "seldon-mesh" if HAS_SELDON else "sluice-gateway"
+    url = f"http://{host}.{STAGING}/v2/models/{{model}}/infer"
     users = Users(stack=stages.production, plan=replace(PLAN, url=url))
     with stages.production.timed("governance: staging"):
         users.start()
@@ -212,19 +222,22 @@ def test_only_testers_reach_the_model_until_one_signs_off(stages, production, lo
         assert ask(gateway, "patient-7") == status["stable"]["name"]
         assert read_aliases(MODEL)["champion"] == "1"
         approve(stages, logins["tester"], "tester")
-        assert await_preview(production, "Settling")["code"] == "SettlingAfterPreview"
-        assert ask(gateway, "qa-team") == status["stable"]["name"]
+        if HAS_SELDON:
+            assert await_preview(production, "Settling")["code"] == "SettlingAfterPreview"
+            assert ask(gateway, "qa-team") == status["stable"]["name"]
 
 
 def test_the_model_passes_the_gates_of_production(stack, production) -> None:
     users = Users(stack=stack, plan=PLAN)
     with stack.timed("governance: production"):
         users.start()
-        # The operator would wait 330 s after the preview, so move its end into the past.
-        ended = (datetime.now(UTC) - timedelta(minutes=6)).isoformat()
-        change = json.dumps([{"op": "replace", "path": "/status/preview/since", "value": ended}])
-        patch = ("modeldeployment", MODEL, "--subresource=status", "--type=json", "-p", change)
-        kubectl("patch", *patch, *IN_PRODUCTION)
+        if HAS_SELDON:  # the operator would wait 330 s after the preview, so backdate its end
+            ended = (datetime.now(UTC) - timedelta(minutes=6)).isoformat()
+            change = json.dumps(
+                [{"op": "replace", "path": "/status/preview/since", "value": ended}]
+            )
+            patch = ("modeldeployment", MODEL, "--subresource=status", "--type=json", "-p", change)
+            kubectl("patch", *patch, *IN_PRODUCTION)
         await_stable(production)
         users.stop()
     eventually(lambda: production.status()["governance"]["stable"]["state"] == "Approved", 60, 0.5)

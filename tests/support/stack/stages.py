@@ -14,6 +14,7 @@ from support.house import ROOT
 from support.stack.image_pod import kubectl
 from support.stack.installation import (
     FILES,
+    HAS_SELDON,
     NAMESPACE,
     SLUICE,
     Object,
@@ -66,9 +67,19 @@ class Stages:
         key: Object = self.read("key", "create", "staging.key", "--stage", STAGING)["entry"]
         secret = ("secret", "generic", "sluice-stage-key", "-n", NAMESPACE)
         kubectl("create", *secret, f"--from-file=key={self.folder / 'staging.key'}")
-        self.production.install("--values", str(FILES / "governed.yaml"))
         kubectl("create", "namespace", STAGING)
-        install_double(STAGING)
+        own, shared = (
+            [f"--values={FILES / 'staging.yaml'}"],
+            [f"--values={FILES / 'governed.yaml'}"],
+        )
+        if HAS_SELDON:
+            install_double(STAGING)
+        else:
+            own += [
+                "--set=global.backend=Kubernetes,gateway.install=true,gateway.resources.requests.cpu=10m"
+            ]
+            shared += [f"--set=operator.gateway.namespaces={{{NAMESPACE},{STAGING}}}"]
+        self.production.install(*shared)
         for name in (LEDGER, STORE, PIPELINE):
             self._put("Secret", name, self.production.secret(name))
         addresses = self.production.get("configmap", PIPELINE)["data"]
@@ -80,7 +91,7 @@ class Stages:
         }
         self._put("ConfigMap", PIPELINE, addresses)
         chart = str(ROOT / "helm" / "seldon")
-        self.staging.helm("install", "sluice", chart, f"--values={FILES / 'staging.yaml'}")
+        self.staging.helm("install", "sluice", chart, *own)
         return key
 
     def govern(self, name: str, **spec: Any) -> None:

@@ -7,6 +7,7 @@ from sluice_package.digest import MANIFEST
 from sluice_serving.download import (
     DownloadError,
     download_package,
+    main,
     read_credentials,
     write_settings,
 )
@@ -60,6 +61,28 @@ def test_a_failure_names_the_uri_and_the_cause(store, tmp_path, uri, secret, cau
     options = mount(tmp_path, store.environment | {"AWS_SECRET_ACCESS_KEY": secret})
     with pytest.raises(DownloadError, match=f"{uri}: .*{cause}"):
         download_package(uri, tmp_path / "package", options)
+
+
+@pytest.mark.parametrize(
+    ("parameters", "options"),
+    [
+        ("{endpoint: s3.example}", {"endpoint_url": "https://s3.example"}),
+        ("{provider: AWS, env_auth: true}", {}),
+    ],
+)
+def test_the_short_forms_of_rclone_are_accepted(tmp_path, parameters, options):
+    assert mount(tmp_path, {"s3": f"parameters: {parameters}"}) == options
+
+
+def test_after_a_reboot_the_package_is_not_downloaded_again(store, tmp_path, monkeypatch):
+    mount(tmp_path, store.environment)
+    options = [f"--{name}=a" for name in ("deployment", "revision", "digest", "ledger")]
+    options += ["--uri=s3://models/churn/1", f"--credentials={tmp_path / 'keys'}"]
+    monkeypatch.setattr("sys.argv", ["download", str(tmp_path), *options])
+    main()
+    (tmp_path / "keys" / "AWS_SECRET_ACCESS_KEY").write_text("revoked")
+    main()
+    assert (tmp_path / "package" / MANIFEST).exists()
 
 
 def test_a_missing_secret_is_named(tmp_path):

@@ -81,7 +81,9 @@ def play(shelf: Shelf, earlier: Path) -> tuple[dict[str, bool], dict[str, Any]]:
     """Install the earlier release and upgrade it. Return the claims and the clients' figures."""
     stack = shelf.trainer.stack
     site, tags = Site(stack=stack), (f"--set={key}.tag={COMMIT}" for _, key in IMAGES.values())
-    stack.install(SETTINGS, *tags, checkout=earlier)
+    stack.install(
+        SETTINGS, *tags, f"--set=object-store.buckets.image.tag={COMMIT}", checkout=earlier
+    )
     site.await_replicas()
     stable, candidate = upload_earlier_packages(earlier, shelf)
     apply(stack, stable).await_phase("Healthy", stable)

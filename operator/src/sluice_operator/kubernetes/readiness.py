@@ -17,8 +17,8 @@ from sluice_operator.rollout.engine_failure import find_quota_refusal
 
 CRASH_MEMORY = timedelta(seconds=60)
 """How long a crash is reported. The server's counters miss the requests that failed meanwhile."""
-MAX_DOWNLOAD_RESTARTS = 2
-"""With Kubernetes' backoff, this outlasts a restart of the object store."""
+MAX_DOWNLOADS = 4
+"""Kubernetes' backoff spreads these tries over about half a minute."""
 SERVER, DOWNLOAD = "model-server", "download"
 """The containers of the chart's template."""
 _NOT_CRASHES = frozenset({"Completed", "Unknown", "ContainerStatusUnknown"})
@@ -89,8 +89,8 @@ def _find_failures(pods: Sequence[Object], now: datetime, *, is_serving: bool) -
         age = now - (parse_timestamp(ended.get("finishedAt") or "") or now)
         if container["name"] == SERVER and (age < CRASH_MEMORY or not container.get("started")):
             yield _describe_exit(pod, SERVER, ended)
-        is_lasting = container.get("restartCount", 0) >= MAX_DOWNLOAD_RESTARTS
-        if container["name"] == DOWNLOAD and is_lasting and not is_serving:
+        tries = container.get("restartCount", 0) + ("running" not in container.get("state", {}))
+        if container["name"] == DOWNLOAD and tries >= MAX_DOWNLOADS and not is_serving:
             yield _describe_exit(pod, DOWNLOAD, ended)
 
 

@@ -175,6 +175,7 @@ class Renderer:
         download["args"] = [f"--{k}={value.replace('$', '$$')}" for k, value in options.items()]
         if memory := settings.get(MEMORY_ANNOTATION):
             _raise_memory(server.setdefault("resources", {}), memory)
+        spec["affinity"] = spec.get("affinity") or _prefer_other_nodes(labels)
         own = {**labels, **MANAGED_BY, DEPLOYMENT_LABEL: target.deployment}
         tried = {TRIED_ANNOTATION: settings.get(TRIED_ANNOTATION, "")}
         return {
@@ -184,6 +185,12 @@ class Renderer:
             },
             "spec": spec,
         }
+
+
+def _prefer_other_nodes(labels: Mapping[str, str]) -> Plain:
+    term = {"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}
+    preferred = [{"weight": 100, "podAffinityTerm": term}]
+    return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
 
 
 def _raise_memory(resources: Plain, memory: str) -> None:

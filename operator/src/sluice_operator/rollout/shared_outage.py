@@ -6,7 +6,7 @@ from dataclasses import replace
 from sluice_core.api.metric import BURST_METRICS, Metric
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
-from sluice_core.types import Arm, Observation, Window
+from sluice_core.types import Arm, Observation, Routes, Window
 
 from sluice_operator.rollout.status import PauseReason, Status
 from sluice_operator.rollout.users import reset_step_safety
@@ -30,7 +30,9 @@ def is_outage_shared(spec: Spec, status: Status, seen: Observation) -> bool:
     assert status.candidate is not None
     serving, both = seen.serving, {status.stable.name, status.candidate.name}
     if both.isdisjoint(serving.ready):
-        return not serving.error and both.isdisjoint(serving.starting)
+        # After `sluice up`, the engine learns of the revisions only from the first pass.
+        is_new = serving.routes == Routes() and not (serving.waiting or serving.failed)
+        return not (serving.error or is_new) and both.isdisjoint(serving.starting)
     if spec.fallback is not None:
         return False  # stable gets the requests that the candidate fails, which can overload it
     is_candidate_failing = any(

@@ -1,11 +1,12 @@
 """`python -m sluice_serving.download FOLDER` prepares a folder for the launcher.
 
 The Kubernetes backend runs it as an init container, so that the model's own code never sees the
-object store's keys. The server verifies the package afterwards.
+keys of a Secret. The server verifies the package afterwards.
 """
 
 import argparse
 import json
+import os
 import shutil
 import sys
 from collections.abc import Mapping
@@ -27,7 +28,7 @@ from sluice_package.digest import MANIFEST
 from sluice_serving.asgi.settings import ModelParameters, read_settings
 from sluice_serving.settings import TUNING
 
-PACKAGE, MODEL_SETTINGS = "package", "model-settings.json"
+PACKAGE, MODEL_SETTINGS, COMPLETE = "package", "model-settings.json", ".complete"
 SERVER = {"host": "0.0.0.0", "http_port": 9000, "metrics_port": 8082}  # noqa: S104 - within its Pod
 _OPTIONS = {
     "aws_access_key_id": ("AWS_ACCESS_KEY_ID", "access_key_id"),
@@ -59,7 +60,9 @@ def read_credentials(folder: Path) -> dict[str, str]:
         for key in keys
         if given.get(key)
     }
-    if not options:
+    if "://" not in options.get("endpoint_url", "://"):  # rclone accepts a bare host
+        options["endpoint_url"] = f"https://{options['endpoint_url']}"
+    if not options and str(given.get("env_auth")).lower() != "true":
         raise DownloadError(
             f"the Secret {folder.name} does not exist or has no S3 credentials",
             hint="give it the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
@@ -133,11 +136,17 @@ def main() -> None:
         parser.add_argument(f"--{name}", required=True)
     given = vars(parser.parse_args())
     folder, uri, secret = (given.pop(name) for name in ("folder", "uri", "credentials"))
+    if (folder / COMPLETE).exists():  # after a reboot, when the store may be down too
+        return
     try:
         download_package(uri, folder / PACKAGE, read_credentials(secret) if secret else {})
         write_settings(folder, given)
     except CodedError as error:
         sys.exit(f"error: {' '.join(str(error).split())}")
+    for file in filter(Path.is_file, folder.rglob("*")):
+        with file.open("rb") as opened:
+            os.fsync(opened.fileno())
+    (folder / COMPLETE).touch()
 
 
 if __name__ == "__main__":

@@ -33,7 +33,7 @@ def world():
     return world
 
 
-def end_container(world, container, restarts=0, **terminated):
+def end_container(world, container, restarts=0, now="waiting", **terminated):
     template = world.body(DEPLOYMENT, name_server(TWO.name))["spec"]["template"]
     world.cluster.create(
         POD, template | {"metadata": template["metadata"] | {"name": "pod", "namespace": NAMESPACE}}
@@ -41,7 +41,9 @@ def end_container(world, container, restarts=0, **terminated):
     at = (BEGINNING + timedelta(seconds=world.seconds)).isoformat()
     last = {"terminated": {"reason": "Error", "exitCode": 1, "finishedAt": at} | terminated}
     state = {"name": container, "started": True, "restartCount": restarts, "lastState": last}
-    world.cluster.paint(POD, NAMESPACE, "pod", {"containerStatuses": [state]})
+    world.cluster.paint(
+        POD, NAMESPACE, "pod", {"containerStatuses": [state | {"state": {now: {}}}]}
+    )
     world.watch()
 
 
@@ -179,6 +181,12 @@ def test_the_memory_and_secret_of_a_candidate_do_not_reach_stable(world):
     assert world.read_pod(ONE) == before
 
 
+def test_the_replicas_of_a_revision_prefer_different_nodes(world):
+    ((rule,),) = world.read_pod(ONE)["affinity"]["podAntiAffinity"].values()
+    selector = world.body(DEPLOYMENT, name_server(ONE.name))["spec"]["selector"]
+    assert rule["podAffinityTerm"]["labelSelector"] == selector
+
+
 def test_a_field_that_leaves_the_template_leaves_the_pods(world):
     world.cluster.edit(
         POD_TEMPLATE,
@@ -223,19 +231,20 @@ def test_a_crash_is_reported_for_a_minute_although_the_server_is_back(world, end
 
 
 @pytest.mark.parametrize(
-    ("container", "restarts", "reason", "has_failed"),
+    ("container", "restarts", "now", "reason", "has_failed"),
     [
-        ("model-server", 1, "Unknown", False),
-        ("download", 1, "Error", False),
-        ("download", 2, "Error", True),
+        ("model-server", 1, "running", "Unknown", False),
+        ("download", 2, "waiting", "Error", False),
+        ("download", 3, "running", "Error", False),
+        ("download", 3, "waiting", "Error", True),
     ],
 )
 def test_a_node_restart_or_a_brief_store_outage_is_no_failure(
-    world, container, restarts, reason, has_failed
+    world, container, restarts, now, reason, has_failed
 ):
     world.available = {TWO.name: 0}
     world.run(CANARY)
-    end_container(world, container, restarts, reason=reason)
+    end_container(world, container, restarts, now, reason=reason)
     assert (TWO.name in world.observe().failed) == has_failed
 
 
