@@ -146,3 +146,15 @@ def test_the_list_names_the_models(laptop) -> None:
     home = laptop.wants("2").until(Phase.PROGRESSING).home.root
     listed = sluice(home.parent, "rollout", "list", "--home", home).stdout
     assert find_line(listed, "churn/1", "churn/2")
+
+
+def test_an_undo_that_the_promotion_overtakes_still_applies(laptop):
+    stable = laptop.status.stable
+    laptop.wants("2").home.apply(wanted("2", rollback={"bake": "5s"}))
+    laptop.until(Phase.PROGRESSING).run(1).ask(ActionVerb.PROMOTE_FULL, "2")
+    laptop.world.router_deaf = True
+    assert laptop.run(1).status.phase is Phase.PROMOTING
+    chosen = laptop.home.rollouts.revision_for(NAME, ActionVerb.UNDO)
+    laptop.world.routes, laptop.world.router_deaf = laptop.status.routing.routes, False
+    laptop.until(Phase.BAKING).home.ask(NAME, ActionVerb.UNDO, chosen, "")
+    assert laptop.until(Phase.ROLLED_BACK, within=5).status.stable == stable

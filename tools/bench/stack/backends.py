@@ -124,12 +124,8 @@ def split(served: Served, stable: str) -> Claims:
 
 def rollbacks(served: Served, stable: str) -> Claims:
     """Time the candidate's last response from the operator's decision."""
-    uri, users, seconds, failures = (
-        served.cluster.shelf.lay("brief"),
-        served.create_users(RATE),
-        [],
-        {},
-    )
+    uri, users = served.cluster.shelf.lay("brief"), served.create_users(RATE)
+    seconds, failures = list[float](), dict[str, str]()
     with users.running():
         for _ in range(ROLLBACKS):
             served.apply(uri, HALF)

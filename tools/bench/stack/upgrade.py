@@ -151,6 +151,9 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
         eventually(lambda: count_earlier_containers() == 0, within=900, every=2.0)
         site.await_replicas()
     after = deployment.await_phase("Progressing", candidate)
+    print(describe_attempt(before), "->", describe_attempt(after))
+    for one in stack.get("rolloutrun", f"{NAME}-{before['attempt']}")["status"]["decisions"]:
+        print(one["at"], one["reason"], one.get("message", ""))
     yield "the same attempt continues", describe_attempt(after) == describe_attempt(before)
     kept = all(data.items() <= stack.secret(name).items() for name, data in secrets.items())
     yield "the credentials are kept", kept

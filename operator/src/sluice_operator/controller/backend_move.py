@@ -87,7 +87,7 @@ class BackendPair:
         (_, other), serves = self._order(), f"{self.current} serves the deployment"
         if self.current is self.wanted and not other.has_objects:
             if not (self.has_objects and self.has_served):
-                return _build_pending("Pending", f"{self.wanted} serves no revision yet")
+                return _build_pending("Pending", f"the deployment is starting on {self.wanted}")
             return Condition(
                 type=BACKEND_READY, status=True, reason=self.current.value, message=serves
             )

@@ -9,6 +9,7 @@ from sluice_core.api.load import parse
 from sluice_core.api.rolloutaction import ActionStatus
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
+from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -36,7 +37,9 @@ def choose_revision(status: Status, spec: Spec | None, verb: ActionVerb) -> str:
         wanted = build_revision(status.deployment, spec).name if spec else ""
         return wanted if wanted in status.rejected else status.rejected[-1]
     judged = status.judged_revision or status.candidate or status.stable
-    revision = status.stable if verb is ActionVerb.UNDO else judged
+    # A candidate that is being promoted may be stable by the time that the action is processed.
+    is_promoting = status.phase is Phase.PROMOTING and not status.going_back
+    revision = status.stable if verb is ActionVerb.UNDO and not is_promoting else judged
     return revision.name if revision else ""
 
 

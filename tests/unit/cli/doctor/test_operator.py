@@ -87,6 +87,7 @@ def test_checks_are_skipped_without_the_crd():
     [
         ({"MetricsAvailable": "False"}, 80, CheckStatus.WARNING),
         ({"TrafficVerified": "False"}, 3, CheckStatus.WARNING),
+        ({"ScalingLimited": "True"}, 1200, CheckStatus.WARNING),
         ({"MetricsAvailable": "False"}, 1200, CheckStatus.FAILURE),
         ({"MetricsAvailable": "False", "Stalled": "True"}, 3, CheckStatus.FAILURE),
     ],

@@ -15,7 +15,12 @@ from sluice.services.messages.durations import format_seconds
 RESULT = ResultFactory(Group.OPERATOR)
 LEASE_EXPIRED = timedelta(seconds=60)
 """Four times the Lease duration, to allow for clock skew between nodes."""
-PROBLEM_CONDITIONS = {"Stalled": "True", "MetricsAvailable": "False", "TrafficVerified": "False"}
+PROBLEM_CONDITIONS = {
+    "Stalled": "True",
+    "MetricsAvailable": "False",
+    "TrafficVerified": "False",
+    "ScalingLimited": "True",
+}
 """The status of each condition that indicates a problem."""
 TRANSIENT_CONDITIONS = frozenset({"MetricsAvailable", "TrafficVerified"})
 """Conditions that are normally False at the start of a rollout, until metrics arrive."""
@@ -83,7 +88,7 @@ def check_deployments(found: Listed, installation: Installation) -> Iterator[Che
             metadata = one["metadata"]
             kind = f"{MODEL_DEPLOYMENT.plural}.{MODEL_DEPLOYMENT.group}"
             step = installation.commands.describe(kind, metadata["name"], metadata["namespace"])
-            report = RESULT.warning if _is_transient(one, installation) else RESULT.failure
+            report = RESULT.warning if _is_minor(one, installation) else RESULT.failure
             yield report(f"modeldeployment {name}", "; ".join(problems), step)
     if not any(problems for _, problems in checked.values()):
         yield RESULT.ok(
@@ -108,9 +113,10 @@ def _problem_conditions(body: Plain) -> list[Plain]:
     return [one for one in conditions if PROBLEM_CONDITIONS.get(one["type"]) == one["status"]]
 
 
-def _is_transient(body: Plain, installation: Installation) -> bool:
-    """Return whether all problems are normal for the start of a rollout."""
+def _is_minor(body: Plain, installation: Installation) -> bool:
+    """Return whether all problems only limit scaling, or are normal as a rollout starts."""
     return all(
         one["type"] in TRANSIENT_CONDITIONS and installation.is_new(one.get("lastTransitionTime"))
         for one in _problem_conditions(body)
+        if one["type"] != "ScalingLimited"
     )
