@@ -150,7 +150,8 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
         stack.install(SETTINGS)
         eventually(lambda: count_earlier_containers() == 0, within=900, every=2.0)
         site.await_replicas()
-    after = deployment.await_phase("Progressing", candidate)
+    with stack.timed("routes verified"):  # the last Pod is ready before it has its models
+        after = eventually(lambda: read_verified(deployment), within=60, every=1.0)
     print(describe_attempt(before), "->", describe_attempt(after))
     for one in stack.get("rolloutrun", f"{NAME}-{before['attempt']}")["status"]["decisions"]:
         print(one["at"], one["reason"], one.get("message", ""))
@@ -175,6 +176,15 @@ def roll_back(stack: Stack, shelf: Shelf, users: Users) -> Iterator[tuple[str, b
         deployment.apply(uri)
         status = deployment.await_phase("RolledBack", uri)
     yield "a bad candidate is rolled back", status["stable"]["name"] == stable
+
+
+def read_verified(deployment: Deployment) -> dict[str, Any] | None:
+    """Return the status if the router reports the canary's weight. Otherwise print why not."""
+    status: dict[str, Any] = deployment.status()
+    if (status["phase"], status["traffic"].get("observedWeight")) == ("Progressing", 50):
+        return status
+    print(*(one["message"] for one in status["conditions"] if one["type"] == "TrafficVerified"))
+    return None
 
 
 def describe_attempt(status: dict[str, Any]) -> tuple[object, ...]:
