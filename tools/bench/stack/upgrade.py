@@ -150,7 +150,7 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
         stack.install(SETTINGS)
         eventually(lambda: count_earlier_containers() == 0, within=900, every=2.0)
         site.await_replicas()
-    with stack.timed("routes verified"):  # the last Pod is ready before it has its models
+    with stack.timed("routes verified"):  # the status may have no observed weight yet
         after = eventually(lambda: read_verified(deployment), within=60, every=1.0)
     print(describe_attempt(before), "->", describe_attempt(after))
     for one in stack.get("rolloutrun", f"{NAME}-{before['attempt']}")["status"]["decisions"]:
