@@ -40,7 +40,7 @@ class BackendPair:
 
     @property
     def current(self) -> BackendType:
-        """The backend to which the gateway is told to send requests."""
+        """The backend that the gateway's requested routes point to."""
         if self.kubernetes.has_traffic:
             return BackendType.KUBERNETES
         return BackendType.SELDON_V2 if self.has_served and self.seldon.has_objects else self.wanted

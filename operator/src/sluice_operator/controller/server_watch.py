@@ -13,14 +13,13 @@ from sluice_base.backoff import compute_backoff
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import POD, Kind
+from sluice_kube.resources import Kind
 
 from sluice_operator.backend.objects import SERVER_LABEL
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.monitor_states import WATCH_SECONDS
-from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS
+from sluice_operator.kubernetes.routes import CACHED_KINDS
 
-KINDS = (*SERVER_KINDS, POD_TEMPLATE, POD)
 SELECTOR = ",".join(f"{label}={value}" for label, value in SERVER_LABEL.items())
 
 _log = logging.getLogger(__name__)
@@ -39,7 +38,7 @@ class ServerWatch:
         Raises:
             ClusterError: A list request failed.
         """
-        for kind, namespace in product(KINDS, self.namespaces):
+        for kind, namespace in product(CACHED_KINDS, self.namespaces):
             try:
                 self._list(cluster, kind, namespace)
             except ForbiddenError as error:  # the other namespaces still need a leader
@@ -47,7 +46,7 @@ class ServerWatch:
 
     def start(self, client: KubernetesClient, stop: threading.Event) -> None:
         """Start a thread for each kind and namespace. The client's timeout must outlast a watch."""
-        for scope in product(KINDS, self.namespaces):
+        for scope in product(CACHED_KINDS, self.namespaces):
             threading.Thread(
                 target=self._run, args=(client, *scope, stop), name="servers", daemon=True
             ).start()

@@ -16,17 +16,27 @@ def require_supported(name: str, routing: DesiredTraffic) -> None:
     Raises:
         UnsupportedRoutingError: The routing is not supported. The message names the field.
     """
+    require_valid_names(name, routing)
+    require_percent("weight", routing.weight)
+    require_percent("mirror", routing.mirror)
+
+
+def require_valid_names(name: str, routing: DesiredTraffic) -> None:
+    """Raise `UnsupportedRoutingError` unless the deployment and revision names are DNS labels."""
     for what in (name, *(revision.name for revision in routing.revisions)):
         if not NAME.fullmatch(what):
             raise UnsupportedRoutingError(
                 f"name {what!r}: not a DNS label; use lower-case letters, digits and hyphens",
                 code="InvalidName",
             )
-    for field, percent in (("weight", routing.weight), ("mirror", routing.mirror)):
-        if not 0 <= percent <= WHOLE_PERCENT:
-            raise UnsupportedRoutingError(
-                f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
-            )
+
+
+def require_percent(field: str, percent: int) -> None:
+    """Raise `UnsupportedRoutingError` unless a field is between 0 and 100."""
+    if not 0 <= percent <= WHOLE_PERCENT:
+        raise UnsupportedRoutingError(
+            f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
+        )
 
 
 def revisions_gaining_traffic(wanted: Routes, present: Routes) -> frozenset[str]:

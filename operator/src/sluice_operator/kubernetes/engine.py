@@ -103,7 +103,7 @@ class KubernetesEngine:
 
     @property
     def has_traffic(self) -> bool:
-        """Whether the gateway has been told to send the deployment's requests to this backend."""
+        """Whether the gateway's requested routes point to this backend."""
         return bool(self._read_upstreams().weights)
 
     @property

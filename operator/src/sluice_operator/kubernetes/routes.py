@@ -19,6 +19,7 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS
 
 ROUTES_KEY = "routes.json"
+CACHED_KINDS = (*SERVER_KINDS, POD_TEMPLATE, POD)
 
 
 def name_routes(deployment: str) -> str:
@@ -47,7 +48,7 @@ def _parse(text: str) -> Upstreams | None:
 
 def require_listed(store: ObjectCache, namespace: str) -> None:
     """Raise `ForbiddenError` while the cache may lack the routes of a namespace."""
-    for kind in (*SERVER_KINDS, POD_TEMPLATE, POD):
+    for kind in CACHED_KINDS:
         if problem := store.find_problem(kind, namespace):
             raise ForbiddenError(problem)
 

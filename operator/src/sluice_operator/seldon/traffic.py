@@ -4,7 +4,6 @@ A revision must be ready to gain traffic, but not to lose it. Seldon would send 
 deployment's traffic to its default if one listed candidate could not serve.
 """
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -12,9 +11,9 @@ from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
 
 from sluice_operator.backend.observed import ObservedObjects
+from sluice_operator.gateway.traffic import require_percent, require_valid_names
 
 WHOLE = 100
-NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def require_supported(deployment: str, routing: DesiredTraffic) -> None:
@@ -23,22 +22,14 @@ def require_supported(deployment: str, routing: DesiredTraffic) -> None:
     Raises:
         UnsupportedRoutingError: The routing is unsupported. The message explains why.
     """
-    for name in (deployment, *(revision.name for revision in routing.revisions)):
-        if not NAME.fullmatch(name):
-            raise UnsupportedRoutingError(
-                f"name {name!r}: not a DNS label; use lower-case letters, digits and hyphens",
-                code="InvalidName",
-            )
+    require_valid_names(deployment, routing)
     if any(revision.name == deployment for revision in routing.revisions):
         raise UnsupportedRoutingError(
             f"{deployment}: a revision cannot have the same name as its deployment",
             code="RevisionNameConflict",
         )
     for field, percent in (("weight", routing.weight), ("mirror", routing.mirror)):
-        if not 0 <= percent <= WHOLE:
-            raise UnsupportedRoutingError(
-                f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
-            )
+        require_percent(field, percent)
         if percent and (routing.candidate is None or routing.stable is None):
             raise UnsupportedRoutingError(
                 f"{field}: {percent}% requires both a stable revision and a candidate",

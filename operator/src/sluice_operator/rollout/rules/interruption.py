@@ -42,7 +42,7 @@ def wait_out_shared_outage(spec: Spec, status: Status, seen: Observation) -> Rul
 
 
 def _find_recovery(spec: Spec, status: Status, seen: Observation) -> Recovery:
-    """A candidate that recovers alone resumes too, so that it can stand in for stable."""
+    """The rollout also resumes if only the candidate recovers, which allows a failover to it."""
     assert status.candidate is not None
     name, serving = status.candidate.name, seen.serving
     if is_stable_failing(spec, status, seen):
