@@ -107,6 +107,7 @@ class ModelEndpoint:
         self._server, self._name, self._allow_extra = server, name, allow_extra
         self._declared: Mapping[str, str] = {}
         """The inputs of all revisions seen so far, so that a rollout invalidates no field."""
+        self._nested: Sequence[str] = ()
         self._inferred: Mapping[str, str] = {}
         self._subject_columns = frozenset[str]()
         self._expires = 0.0
@@ -139,6 +140,7 @@ class ModelEndpoint:
                 looked_up=dict(json.loads(parameters.get("looked_up", "{}"))),
                 time_input=str(parameters.get("time_input", "")),
                 subject_column=str(parameters.get("subject_column", "")),
+                spellings=dict(json.loads(parameters.get("spellings", "{}"))),
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise build_unexpected(request, _V2) from error
@@ -150,6 +152,7 @@ class ModelEndpoint:
     def declare(self, inputs: Mapping[str, str]) -> None:
         """Use these datatypes until the metadata is next fetched."""
         self._declared = {**self._declared, **inputs}
+        self._nested = [name for name in self._declared if "." in name]
         self._expires = time.monotonic() + METADATA_SECONDS
 
     def predict(
@@ -165,6 +168,10 @@ class ModelEndpoint:
         field that applications do not send.
         """
         server, started = self._server, time.monotonic()
+        if not self._declared and any(map(v2.has_nested_fields, records)):
+            yield from self._refresh(started)
+        if self._nested:
+            records = [v2.flatten_record(one, self._nested) for one in records]
         columns, headers = v2.build_columns(records), server.build_headers(people)
         sent_id = str(uuid4()) if request_id is None else format_id(request_id, "request_id")
         fields_sent = [name for name in columns if name != people.subject_column]

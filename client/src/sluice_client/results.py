@@ -41,6 +41,8 @@ class ModelMetadata:
     """The field that can specify the time for which features are looked up."""
     subject_column: str = field(default="", repr=False)
     """The field that identifies the person whom a record is about, for erasure."""
+    spellings: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    """How the training source wrote its values. Empty if the model accepts only plain ones."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -96,6 +96,32 @@ def build_columns(records: Sequence[Record]) -> dict[str, list[Any]]:
     }
 
 
+def has_nested_fields(record: object) -> bool:
+    """Return whether a record has a dict or a list among its values."""
+    return isinstance(record, Mapping) and not {dict, list}.isdisjoint(map(type, record.values()))
+
+
+def flatten_record(record: Record, inputs: Sequence[str], prefix: str = "") -> dict[Any, Any]:
+    """Replace each dict or list that holds inputs of the model with fields such as `a.b`."""
+    _require_record(record)
+    flat: dict[Any, Any] = {}
+    for key, value in record.items():
+        name, is_nested = f"{prefix}{key}", isinstance(value, dict | list)
+        inner = (
+            [one for one in inputs if one.startswith(f"{name}.")]
+            if is_nested or value is None
+            else []
+        )
+        if inner and is_nested:
+            items = value if isinstance(value, dict) else dict(enumerate(value))
+            flat |= flatten_record(items, inner, f"{name}.")
+        elif inner and name not in inputs:
+            flat = dict.fromkeys(inner) | flat
+        elif not (prefix and is_nested):
+            flat[name] = value
+    return flat
+
+
 def _require_record(record: object) -> None:
     if not isinstance(record, Mapping):
         raise InvalidInputError(

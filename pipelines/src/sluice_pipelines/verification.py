@@ -138,6 +138,7 @@ class _Remake:
         with pin_versions(str(self._base), self._project.sources, versions):
             found = self._read_sources()
         self._origin |= {"raw_digest": found["digest"], "versions": versions}
+        self._origin["spellings"] = found.get("spellings", "")
         then = self._origin["privacy"] = self._data.get(privacy.REPORT_KEY)
         if self._is_other("raw", found["digest"]):
             titles = ", ".join(source.title for source in self._project.sources)

@@ -34,18 +34,25 @@ def build_project(rows: pd.DataFrame, target: str, /, **sections: Any) -> Projec
     return Project.model_validate(defaults | sections)
 
 
-def run_stages(
-    project: Project, rows: pd.DataFrame, folder: Path, champion: ModelPackage | None = None
-) -> ModelPackage:
-    """Train on the rows and return the package. Each output is a file in the folder."""
-    folder.mkdir(exist_ok=True)
-    rows.to_csv(folder / project.source.path, index=False)
+def fit_model(project: Project, folder: Path) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Run the stages up to `train`, and return the results of the first and the last."""
     arguments, paths = build_arguments(project), {name: str(folder / name) for name in FILES}
     raw = ingest_plain(str(folder), **arguments.ingest, raw=paths["raw"])
     unused = (str(folder / "quarantine"), str(folder / "page"))
     validate_plain(paths["raw"], arguments.validate["schema"], paths["clean"], *unused, 0.5)
     split_plain(paths["clean"], arguments.plan, paths["train"], paths["holdout"])
-    facts = train_plain(paths["train"], arguments.train, paths["model"])
+    return raw, train_plain(paths["train"], arguments.train, paths["model"])
+
+
+def run_stages(
+    project: Project, rows: pd.DataFrame | None, folder: Path, champion: ModelPackage | None = None
+) -> ModelPackage:
+    """Train on the rows, or else on the existing source. Each output is a file in the folder."""
+    folder.mkdir(exist_ok=True)
+    if rows is not None:
+        rows.to_csv(folder / project.source.path, index=False)
+    arguments, paths = build_arguments(project), {name: str(folder / name) for name in FILES}
+    raw, facts = fit_model(project, folder)
     evaluate_plain(
         paths,
         arguments.demands,
@@ -60,6 +67,6 @@ def run_stages(
         paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}
         facts = refit_plain(paths, arguments.plan, arguments.train, facts)
         paths["train"] = paths["rows"]
-    origin = {"raw_digest": raw["digest"]}
+    origin = {"raw_digest": raw["digest"], "spellings": raw.get("spellings", "")}
     package_plain(paths, arguments.project, origin, facts["warnings"], tuned=facts.get("threshold"))
     return ModelPackage.open(paths["package"])

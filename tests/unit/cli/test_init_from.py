@@ -44,7 +44,14 @@ def test_a_version_number_applies_only_to_the_first_table(tmp_path):
     )
     source = {"path": str(tmp_path / "stays"), "version": "0"}
 
-    write_draft("ward", tmp_path / "sluice.yaml", source, "ill", [str(tmp_path / "wards.csv")])
+    write_draft(
+        "ward",
+        tmp_path / "sluice.yaml",
+        source,
+        "ill",
+        [str(tmp_path / "wards.csv")],
+        known=["wards"],
+    )
 
     assert [one.version for one in load_project(tmp_path / "sluice.yaml").sources] == [0, None]
 

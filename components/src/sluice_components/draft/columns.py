@@ -10,7 +10,8 @@ from typing import Final
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.giveaways import find_giveaways
-from sluice_components.draft.known import BIRTH, is_known_before, is_prose
+from sluice_components.draft.known import BIRTH, VERSION_START, is_known_before, is_prose
+from sluice_components.draft.names import is_change_name
 from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
 from sluice_components.table.cells import EXACT_FLOAT
@@ -23,7 +24,7 @@ _PLAIN_ID_NAME: Final = re.compile(r"(?:^|[\W_])(?i:id)$|[a-z](?:Id|ID)$")
 """Matches names that can only be IDs, unlike `heat index` or `paid`."""
 _CUT_NUMBER: Final = re.compile(r"[0-9](?:\.[0-9]+)?[eE]\+?[0-9]+")
 """Scientific notation, which spreadsheets use for numbers of more than eleven digits."""
-_OTHER_TIME: Final = re.compile(rf"{BIRTH}|expir|until|end|due|valid", re.IGNORECASE)
+_OTHER_TIME: Final = re.compile(rf"{BIRTH}|expir|until|(?<!s)(?<!cal)end|due|valid", re.IGNORECASE)
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
 _LEAST_ROWS: Final = 100
 """Minimum rows to judge a column. In a small table, 28 ages may all be distinct."""
@@ -68,6 +69,7 @@ def assign_roles(
     target: ColumnProfile,
     now: datetime | None = None,
     owner: Sequence[ColumnProfile] = (),
+    added: Collection[str] = (),
 ) -> list[Role]:
     """Return the role of every column. At most one is the time column.
 
@@ -76,10 +78,12 @@ def assign_roles(
         target: The target column.
         now: The current time in UTC, which no row's time may exceed. None skips this check.
         owner: Columns already known to identify the group of a row.
+        added: The columns of other tables, none of which can be the time of a row.
     """
     settled = {column.name: Role(column=column, use=Use.OWNER) for column in owner}
     settled[target.name] = Role(column=target, use=Use.TARGET)
     dates = _find_date_flaws(sample, target.name, now)
+    dates |= {name: "it comes from another table" for name in dates if name in added}
     time = next((name for name, flaw in dates.items() if not flaw), None)
     telling = frozenset(find_giveaways(sample, target, owner))
     reasons = dict.fromkeys(telling, f"reveals {target.name} (target leakage)")
@@ -103,13 +107,14 @@ def assign_roles(
 def find_time(sample: Sample, target: str | None, now: datetime | None) -> ColumnProfile | None:
     """Return the column that `assign_roles` makes the time column."""
     dates = _find_date_flaws(sample, target, now)
-    return next((one for one in sample.profile.columns if dates.get(one.name) == ""), None)
+    name = next((name for name, flaw in dates.items() if not flaw), None)
+    return next((one for one in sample.profile.columns if one.name == name), None)
 
 
 def _find_date_flaws(sample: Sample, target: str | None, now: datetime | None) -> dict[str, str]:
     return {
         column.name: find_date_flaw(sample, column, now)
-        for column in sample.profile.columns
+        for column in sorted(sample.profile.columns, key=lambda one: is_change_name(one.name))
         if column.type is ColumnType.TIMESTAMP and column.name != target and not find_flaw(column)
     }
 
@@ -176,7 +181,11 @@ def _find_cut_id(column: ColumnProfile) -> str:
 
 
 def _is_id(column: ColumnProfile) -> bool:
-    if column.type is ColumnType.FLOAT or not column.is_unique or column.missing:
+    if (
+        column.type in {ColumnType.FLOAT, ColumnType.TIMESTAMP}
+        or not column.is_unique
+        or column.missing
+    ):
         return False
     if _ID_NAME.search(column.name):
         return True
@@ -232,7 +241,7 @@ def find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) 
 
 def is_other_time(column: ColumnProfile) -> bool:
     """Return whether a column's name suggests another event than its row, such as a birth."""
-    return _OTHER_TIME.search(column.name) is not None
+    return bool(_OTHER_TIME.search(column.name) and not VERSION_START.search(column.name))
 
 
 def _count_late(sample: Sample, column: ColumnProfile, now: datetime | None) -> int:

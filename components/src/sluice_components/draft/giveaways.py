@@ -27,6 +27,7 @@ _WORTH_A_TERM: Final = 2 / 3
 _MOST_PARTS: Final = 200
 _LEAST_PER_PART: Final = 10
 _LEAST_FILLED: Final = 20
+_SIGNIFICANCE: Final = 0.01
 _TELLING_ODDS: Final = 20.0
 """Odds ratio between missingness and class that suggests leakage. Legitimate features are lower."""
 
@@ -104,6 +105,16 @@ def find_hints(
     owner: Sequence[ColumnProfile],
 ) -> Iterator[str]:
     """Yield warnings about features so predictive that they may leak the target."""
+    for names, what in _group_suspects(sample, target, features, owner):
+        yield from _warn(names, what)
+
+
+def _group_suspects(
+    sample: Sample,
+    target: ColumnProfile,
+    features: Sequence[ColumnProfile],
+    owner: Sequence[ColumnProfile],
+) -> Iterator[tuple[list[str], str]]:
     known = _choose_rows(sample, target, owner)
     known = known[:: max(1, len(known) // _MOST_ROWS)]
     if len(known) < _LEAST_ROWS:
@@ -127,22 +138,38 @@ def find_hints(
             late.append(column.name)
         elif _is_absent_for_a_class(cells, classes):
             absent.append(column.name)
-    yield from _warn(telling, f"enough to predict {target.name} in nearly all rows")
-    yield from _warn(
-        late, f"0 or empty in most rows, and highly predictive of {target.name} in the others"
-    )
-    yield from _warn(absent, f"highly predictive of {target.name} just by being empty or not")
+    yield (telling, f"enough to predict {target.name} in nearly all rows")
+    yield (late, f"0 or empty in most rows, and highly predictive of {target.name} in the others")
+    yield (absent, f"highly predictive of {target.name} just by being empty or not")
+
+
+def find_suspects(
+    sample: Sample, target: ColumnProfile, features: Sequence[ColumnProfile]
+) -> list[str]:
+    """Return the features that `find_hints` warns about."""
+    return [name for names, _ in _group_suspects(sample, target, features, ()) for name in names]
+
+
+def is_related(sample: Sample, target: ColumnProfile, flags: NDArray[np.bool_]) -> bool:
+    """Return whether the target differs significantly between the flagged rows and the others."""
+    from scipy.stats import chi2_contingency  # noqa: PLC0415 - slow to import
+
+    truth = sample.read(target)
+    if target.type in _NUMBERS and target.distinct > _MANY_VALUES:
+        truth = (truth.rank(pct=True) * 4).clip(upper=3) // 1
+    counts = pd.crosstab(truth, flags)
+    return bool(counts.size and chi2_contingency(counts).pvalue < _SIGNIFICANCE)
 
 
 def _hint_at_amounts(
     numbers: "dict[str, pd.Series[float]]", truth: "pd.Series[float]", target: str
-) -> Iterator[str]:
+) -> Iterator[tuple[list[str], str]]:
     alone = [name for name in numbers if _compare_order(numbers[name], truth) >= _NEARLY]
-    yield from _warn(alone, f"enough to predict {target} almost exactly")
+    yield (alone, f"enough to predict {target} almost exactly")
     others = pd.DataFrame({name: numbers[name] for name in numbers if name not in alone})
     if len(others.columns) > 1 and truth.min() < truth.max():
         terms = _find_terms(others, truth)
-        yield from _warn(terms, f"together enough to predict {target} almost exactly")
+        yield (terms, f"together enough to predict {target} almost exactly")
 
 
 def _warn(names: Sequence[str], what: str) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """Reads a source and drafts a project for it."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,7 +9,9 @@ import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
 from sluice_topics.metadata import METADATA, TIMESTAMP
 
+from sluice_components.draft.availability import require_known_names
 from sluice_components.draft.links import Table, name_tables
+from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.target import find_target
@@ -34,6 +36,7 @@ def infer_project(
     others: Sequence[Source] = (),
     keep_classes: bool = False,
     objective: StatedObjective | None = None,
+    known: Collection[str] = (),
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -45,6 +48,7 @@ def infer_project(
         others: Further tables, which become joins and views.
         keep_classes: Whether a target with text such as Yes and No stays text instead of Boolean.
         objective: What the model is for, or None to infer it.
+        known: The tables and columns that the user declares to be known at prediction time.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
@@ -52,26 +56,29 @@ def infer_project(
     now, related = datetime.now(UTC), None
     source, *others = (state_kind(base, one) for one in (source, *others))
     with keep_snapshots():
-        main, *linked = tables = _profile_tables([source, *others], base)
+        main, *linked = tables = _profile_tables([source, *others], base, target)
+        require_known_names(main, linked, known)
         files = ((file, table.source) for table in tables for file in table.files)
         books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]
         warnings += list_warnings(file for table in tables for file in table.files)
         if linked:
             goal = target or find_target(main.profile, None).name
-            related = link_tables(main, linked, goal.strip(), base, now)
+            related = link_tables(main, linked, goal.strip(), base, now, known=known)
     profile = (related.main if related else main).profile
     if keep_classes:
         profile = replace(profile, columns=tuple(_keep_text(profile, target)))
-    draft = draft_project(name, source, profile, target, now, related=related, objective=objective)
+    draft = draft_project(
+        name, source, profile, target, now, related=related, objective=objective, known=known
+    )
     return replace(draft, findings=(*draft.findings, *warnings))
 
 
-def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
+def _profile_tables(sources: Sequence[Source], base: Path | str, target: str | None) -> list[Table]:
     tables = list[Table]()
     for name, source in zip(name_tables(sources), sources, strict=True):
         files = open_files(base, source)
-        profile = profile_table(files, source)
+        profile = recognize_times(profile_table(files, source), target)
         if isinstance(source.location, dict):  # not a file, so there is no file format to state
             profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
         written = None

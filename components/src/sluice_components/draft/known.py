@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from collections.abc import Sequence
 from typing import Final
 
 import pandas as pd
@@ -13,6 +14,13 @@ from sluice_components.word_patterns import estimate_words, split_roughly
 
 BIRTH: Final = "birth|born|dob"
 """Pattern for the names of birth date columns."""
+UPDATE: Final = re.compile(r"updat|modif|chang|edited", re.IGNORECASE)
+"""Matches the names of columns with the time of a row's last change."""
+VERSION_START: Final = re.compile(r"(valid|effective)\W?_?(from|since|start)", re.IGNORECASE)
+_PLANNED: Final = re.compile(
+    r"expir|until|due|valid|requir|schedul|estimat|expect|plan", re.IGNORECASE
+)
+_WRITE_TIME: Final = pd.Timedelta(minutes=1)
 _MOSTLY_THERE: Final = 0.95
 """Minimum fraction of values present. An often missing date may be set only after an event."""
 _LOOKED_AT: Final = 1000
@@ -34,6 +42,19 @@ def is_known_before(sample: Sample, column: ColumnProfile, time: ColumnProfile |
         return False
     passed = (sample.read(time) - sample.read(column)).dropna()
     return bool((passed >= pd.Timedelta(0)).all())
+
+
+def find_later_date(
+    sample: Sample, time: ColumnProfile, among: Sequence[ColumnProfile] = ()
+) -> str:
+    """Return a column that shows that rows changed after `time`, such as `closed_at`, or ""."""
+    for column in among or sample.profile.columns:
+        if column.type is ColumnType.TIMESTAMP and not re.search(BIRTH, column.name, re.IGNORECASE):
+            passed = sample.read(column) - pd.to_datetime(sample.read(time))
+            is_export = column.distinct == 1 and not column.missing
+            if (passed > _WRITE_TIME).any() and not (is_export or _PLANNED.search(column.name)):
+                return column.name
+    return ""
 
 
 def is_prose(sample: Sample, column: ColumnProfile) -> bool:

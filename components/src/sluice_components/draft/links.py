@@ -1,16 +1,18 @@
 """Detection of the key that links another table to the main table, from names and values."""
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from numpy.typing import NDArray
 from sluice_package.schema import ColumnType
 
 from sluice_components.credentials import strip_login
+from sluice_components.draft.names import is_id_name, split_words
 from sluice_components.draft.owner import is_name
 from sluice_components.project.source import Source
 from sluice_components.table.arrow_types import to_text
@@ -19,7 +21,6 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.profile import ColumnProfile, TableProfile
 from sluice_components.table.read import iter_table
 
-_ID_WORDS: Final = frozenset({"id", "key", "no", "nr", "num", "number", "code", "uuid"})
 _KEY_TYPES: Final = frozenset({ColumnType.INTEGER, ColumnType.STRING})
 _LEAST_UNNAMED_SHARE: Final = 0.5
 """The share of rows that must match if the names of two columns are unrelated."""
@@ -47,10 +48,15 @@ class Link:
 
     main: ColumnProfile
     other: ColumnProfile
-    share: float
-    """The share of the main table's sampled rows that have a match."""
+    is_matched: NDArray[np.bool_]
+    """Whether each sampled row of the main table has a match."""
     type: ColumnType
     """The type in which the keys are compared."""
+
+    @property
+    def share(self) -> float:
+        """The share of the main table's sampled rows that have a match."""
+        return float(self.is_matched.mean())
 
 
 def name_tables(sources: Sequence[Source]) -> list[str]:
@@ -84,16 +90,6 @@ def find_link(main: Table, other: Table, target: str | None) -> Link | None:
     return max(
         links, key=lambda link: (ranks[link.main, link.other], link.main.distinct), default=None
     )
-
-
-def split_words(name: str) -> list[str]:
-    """Return the lower-case words of a name such as `customerID` or `customer_id`."""
-    return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower())
-
-
-def is_id_name(name: str) -> bool:
-    """Return whether a name ends like that of an identifier."""
-    return bool(_ID_WORDS.intersection(split_words(name)[-1:]))
 
 
 def is_own_id(table: Table, column: ColumnProfile) -> bool:
@@ -144,16 +140,16 @@ def _measure_links(
     typed = [(left, right, _choose_type(main, left, other, right)) for left, right in pairs]
     lefts = {(left, kind) for left, _, kind in typed}
     rights = {(right, kind) for _, right, kind in typed}
-    wanted = {key: _read_keys(main, main.profile.sample, *key) for key in lefts}
+    wanted = {key: read_keys(main, main.profile.sample, *key) for key in lefts}
     missing = {one: wanted[one[0], one[2]].unique().drop_null() for one in typed}
     for piece in iter_rows(other) if pairs else ():
-        seen = {key: _read_keys(other, piece, *key).unique() for key in rights}
+        seen = {key: read_keys(other, piece, *key).unique() for key in rights}
         for one, values in missing.items():
             missing[one] = values.filter(pc.invert(pc.is_in(values, seen[one[1:]])))
     for (left, right, kind), values in missing.items():
         keys = wanted[left, kind]
-        unmatched = pc.sum(pc.is_in(keys, values)).as_py() + keys.null_count
-        yield Link(main=left, other=right, share=1 - unmatched / len(keys), type=kind)
+        is_matched = pc.and_not(keys.is_valid(), pc.is_in(keys, values)).to_numpy()
+        yield Link(main=left, other=right, is_matched=is_matched, type=kind)
 
 
 def _choose_type(
@@ -174,8 +170,9 @@ def iter_rows(table: Table) -> Iterator[pa.Table]:
     return (piece for _, piece in iter_table(table.files, table.profile.format))
 
 
-def _read_keys(
+def read_keys(
     table: Table, rows: pa.Table, column: ColumnProfile, kind: ColumnType
 ) -> pa.ChunkedArray:
+    """Return a key column as text, in which equal keys of the given type are equal."""
     found = convert_column(rows[column.name], kind, column.name, table.profile.format)
     return found.values.cast(pa.large_string())

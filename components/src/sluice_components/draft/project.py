@@ -1,7 +1,7 @@
 """Generation of the project file's text from the findings, with explanatory comments."""
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final
@@ -13,6 +13,7 @@ from sluice_package.schema import ColumnType
 from sluice_components.draft.columns import Role, Use, assign_roles
 from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
+from sluice_components.draft.names import split_words
 from sluice_components.draft.objective import DraftedObjective, draft_objective
 from sluice_components.draft.owner import find_owner
 from sluice_components.draft.related import RelatedTables
@@ -20,6 +21,7 @@ from sluice_components.draft.related_text import adjust_roles, tell_related, wri
 from sluice_components.draft.rows import describe_rows
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import Goal, find_target, set_goal
+from sluice_components.draft.updates import find_entity, remove_overwritten, warn_of_updates
 from sluice_components.draft.yaml_text import list_source_keys, quote, write_comment, write_value
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
@@ -37,10 +39,22 @@ _FEATURES: Final = {
 }
 """Display name of each type of feature."""
 _SHOWN: Final = 5
-_LISTED_CATEGORIES: Final = 20
-_LEAST_PER_CATEGORY: Final = 5
-_LEAST_CATEGORY_SHARE: Final = 0.001
-"""A rarer category suggests that others are still unseen, however large the table is."""
+_SIGNED: Final = frozenset(
+    {
+        "balance",
+        "profit",
+        "change",
+        "temp",
+        "temperature",
+        "lat",
+        "latitude",
+        "lon",
+        "lng",
+        "long",
+        "longitude",
+    }
+)
+_OLDEST: Final = 150
 _MONTHS: Final = frozenset(
     {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"}
 )
@@ -68,6 +82,7 @@ def draft_project(
     *,
     related: RelatedTables | None = None,
     objective: StatedObjective | None = None,
+    known: Collection[str] = (),
 ) -> Draft:
     """Draft a project that predicts the target from all usable columns.
 
@@ -79,6 +94,7 @@ def draft_project(
         now: The current time in UTC, used to detect future dates. None skips this check.
         related: The other tables, whose features `profile` already includes.
         objective: What the model is for, or None to infer it.
+        known: The columns that the user declares to be known at prediction time.
 
     Raises:
         TargetError: There is no usable target or no usable feature.
@@ -87,8 +103,8 @@ def draft_project(
         set_goal(find_target(profile, related.target if related else target)),
         Sample(profile),
     )
-    roles, purpose = _assign_roles(sample, goal, now), draft_objective(goal, objective)
-    roles = adjust_roles(roles, related) if related else roles
+    roles, purpose = _assign_roles(sample, goal, now, related), draft_objective(goal, objective)
+    roles = remove_overwritten(sample, roles, goal.column, known)
     personal = {role.column.name for role in roles if role.use is Use.PERSONAL}
     doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in personal)
     profile = replace(profile, doubts=doubts)
@@ -99,6 +115,7 @@ def draft_project(
                 *(f"{role.column.name}: {_tell_use(role)}" for role in roles),
                 *(f"{name}: several columns have this name" for name in profile.repeated),
                 *(f"{name}: {reason}" for name, reason in _list_incomplete(profile)),
+                *(tell_related(related, roles) if related else ()),
             ]
         )
         raise TargetError(
@@ -110,6 +127,7 @@ def draft_project(
     hints = (
         *find_hints(sample, goal.column, features, owner),
         *find_year_hint(roles, now),
+        *warn_of_updates(sample, roles),
     )
     # Trees learn season and hour from the time column. A linear model would extrapolate a trend.
     has_trees = prefers_trees(goal, has_text=Use.TEXT in inputs)
@@ -130,7 +148,7 @@ def draft_project(
             is_rare=purpose.detects or find_rare_class(purpose.rows) is not None,
         ),
         "# after the evaluation, the model is refitted on all rows\nrefit: true",
-        *_write_rules(goal, purpose, is_temporal=Use.TIME in inputs),
+        *_write_rules(goal, purpose, is_temporal=Use.TIME in inputs and not owner),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -147,13 +165,17 @@ def draft_project(
     return Draft(text="\n\n".join(sections) + "\n", findings=findings, objective=purpose)
 
 
-def _assign_roles(sample: Sample, goal: Goal, now: datetime | None) -> list[Role]:
-    """Return the role of each column, looking for groups if there is no time column."""
-    roles = use_year_as_time(sample, assign_roles(sample, goal.column, now), now)
-    if any(role.use is Use.TIME for role in roles):
-        return roles
-    owner = find_owner(sample, roles, goal)
-    return assign_roles(sample, goal.column, now, owner) if owner else roles
+def _assign_roles(
+    sample: Sample, goal: Goal, now: datetime | None, related: RelatedTables | None
+) -> list[Role]:
+    """Return the role of each column. With a time column, only versions of a row form a group."""
+    added = related.added if related else ()
+    roles = use_year_as_time(sample, assign_roles(sample, goal.column, now, added=added), now)
+    has_time = any(role.use is Use.TIME for role in roles)
+    owner = () if has_time else find_owner(sample, roles, goal)
+    if owner := owner or find_entity(sample, goal.column):
+        roles = assign_roles(sample, goal.column, now, owner, added)
+    return adjust_roles(roles, related) if related else roles
 
 
 def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
@@ -164,7 +186,7 @@ def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
 
 
 def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> Iterator[str]:
-    lines = ["schema:"]
+    lines = ["# to reject impossible values, add `maximum` or `categories` to a column", "schema:"]
     for role in roles:
         if role.use is Use.NONE:
             lines.append(write_comment(f"{quote(role.column.name)} is not used: {role.reason}"))
@@ -212,28 +234,19 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
 
 
 def _is_settled(column: ColumnProfile) -> bool:
-    """Return whether the observed categories appear to be the complete set."""
-    starts = {value[:3].lower() for value, _ in column.values}
-    if starts < _MONTHS or starts < _WEEKDAYS:
-        return False  # the remaining months or weekdays may appear later
-    counts = [count for _, count in column.values]
-    least = max(_LEAST_PER_CATEGORY, _LEAST_CATEGORY_SHARE * sum(counts))
-    return 0 < len(counts) <= _LISTED_CATEGORIES and min(counts) >= least
+    """Return whether the categories are all months or weekdays. Any other set can grow."""
+    starts = sorted(value[:3].lower() for value, _ in column.values)
+    return starts in (sorted(_MONTHS), sorted(_WEEKDAYS))
 
 
 def _find_limits(column: ColumnProfile) -> Iterator[tuple[str, float]]:
+    """Yield only limits that follow from the meaning, because an outlier may be the fraud."""
     if column.minimum is None or column.maximum is None:  # no value is finite
         return
-    yield "minimum", 0 if column.minimum >= 0 else -_round_up(-1.5 * column.minimum)
-    if column.maximum > 0:
-        yield "maximum", _round_up(1.5 * column.maximum)
-
-
-def _round_up(number: float) -> float:
-    """Round up to the next number in the series 1, 2, 5, 10, 20, 50 and so on."""
-    power = 10.0 ** int(f"{number:e}".partition("e")[2])
-    found = next(step * power for step in (1, 2, 5, 10) if step * power >= number)
-    return int(found) if found >= 1 else float(f"{found:g}")
+    if column.minimum >= 0 and _SIGNED.isdisjoint(split_words(column.name)):
+        yield "minimum", 0
+    if column.name.lower() == "age" and 1.25 * column.maximum <= _OLDEST:
+        yield "maximum", _OLDEST
 
 
 def _write_target(goal: Goal, purpose: DraftedObjective) -> str:
@@ -281,7 +294,7 @@ def _write_features(
 
 def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     names, drawn = _list_names(roles), "stratified" if goal.can_stratify else "random"
-    if names[Use.TIME]:
+    if names[Use.TIME] and not names[Use.OWNER]:
         return (
             "# the latest rows are held out, because the model will predict the future\n"
             "split: {method: temporal, holdout: 0.2}"
@@ -346,11 +359,14 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
             more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
             yield f"{what}: {', '.join(names[:_SHOWN])}{more}"
     for role in roles:
-        if role.use is Use.TIME and learns_time:
-            yield (
-                f"{role.column.name}: the time column, and a feature; the latest rows are held out"
+        if role.use is Use.TIME:
+            held = (
+                ""
+                if any(one.use is Use.OWNER for one in roles)
+                else "; the latest rows are held out"
             )
-        elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.TIME, Use.PERSONAL, Use.NONE}:
+            yield f"{role.column.name}: the time column{', and a feature' * learns_time}{held}"
+        elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.PERSONAL, Use.NONE}:
             yield f"{role.column.name}: {_tell_use(role)}"
         if role.column.odd and role.use not in {Use.NONE, Use.PERSONAL}:
             cell, count = role.column.odd[0]
@@ -391,6 +407,5 @@ def _tell_use(role: Role) -> str:
         Use.ID: "an ID, not a feature",
         Use.KEY: "links another table, not a feature",
         Use.OWNER: "identifies groups of similar rows; each group is held out as a whole",
-        Use.TIME: "the time column; the latest rows are held out",
         Use.PERSONAL: "looks like personal data, not a feature; `personal: true` hides it",
     }.get(role.use, "the target")

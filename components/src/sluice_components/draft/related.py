@@ -16,8 +16,11 @@ import pyarrow.parquet as pq
 from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
+from sluice_components.draft.availability import remove_unknown
 from sluice_components.draft.columns import find_time
+from sluice_components.draft.delays import RowTimes
 from sluice_components.draft.links import Link, Table, find_link, iter_rows
+from sluice_components.draft.names import is_change_name, is_id_name
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.time_warnings import allow_backfill, compare_times
 from sluice_components.draft.views import Feature, Proposal, propose_view
@@ -54,6 +57,24 @@ class RelatedTables:
         """The names of all proposed features."""
         return {feature.name for one in self.proposals for feature in one.features}
 
+    def find_bridge(self, other: Table) -> Proposal | None:
+        """Return a linked table with several rows per key whose ID column identifies `other`."""
+        ids = {c.name for c in other.profile.columns if c.is_unique and is_id_name(c.name)} - {"id"}
+        bridges = (one for one in self.proposals if not one.link.other.is_unique)
+        return next(
+            (one for one in bridges if ids & {c.name for c in one.table.profile.columns}), None
+        )
+
+    def explain(self, other: Table) -> str:
+        """Explain why a table is not linked."""
+        if (bridge := self.find_bridge(other)) is None:
+            return describe_unlinked(self.main, other)
+        return (
+            f"{other.source.title}: not used, because it is linked through "
+            f"{bridge.table.source.title}, which has several rows per {bridge.link.other.name}; "
+            "join these two tables first"
+        )
+
     def divide(self, proposal: Proposal, used: Collection[str]) -> tuple[list[Feature], ...]:
         """Return the used features that are joined, and those that come from a view.
 
@@ -69,9 +90,17 @@ class RelatedTables:
 
 
 def link_tables(
-    main: Table, others: Sequence[Table], target: str, base: Path | str, now: datetime | None
+    main: Table,
+    others: Sequence[Table],
+    target: str,
+    base: Path | str,
+    now: datetime | None,
+    *,
+    known: Collection[str] = (),
 ) -> RelatedTables:
     """Link each table to the main table, directly or through a table with a unique key.
+
+    `known` names the tables and columns that are safe although their time does not show it.
 
     Raises:
         JoinError: A table has the main table's columns, or no table can be linked.
@@ -81,14 +110,18 @@ def link_tables(
         _require_other_columns(main, other)
     related = RelatedTables(main=main, target=target, unlinked=list(others))
     time = find_time(Sample(main.profile), target, now)
+    if time and is_change_name(time.name) and time.name not in known:
+        time = None  # the outcome may have set it
     keys = main.profile.columns
     while keys and related.unlinked:
-        known = len(related.proposals)
+        done = len(related.proposals)
         for other in tuple(related.unlinked):
-            _add_table(related, other, _Round(keys=keys, time=time, base=base, now=now))
+            _add_table(
+                related, other, _Round(keys=keys, time=time, base=base, now=now, known=known)
+            )
         bridges = {
             feature.name
-            for one in related.proposals[known:]
+            for one in related.proposals[done:]
             for feature in one.features
             if one.link.other.is_unique
         }
@@ -135,6 +168,7 @@ class _Round:
     time: ColumnProfile | None
     base: Path | str
     now: datetime | None
+    known: Collection[str]
 
 
 def _require_other_columns(main: Table, other: Table) -> None:
@@ -159,16 +193,19 @@ def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
     main = related.main
     if (link := find_link(_select_columns(main, turn.keys), other, related.target)) is None:
         return
+    if link.main.name in related.added and not link.other.is_unique and related.find_bridge(other):
+        return  # all clients of a loan's district are not the clients of that loan
     taken = {column.name for column in main.profile.columns}
     # The target is known only afterwards, so its table is not joined by time.
     has_target = related.target in {one.name for one in other.profile.columns} - taken
-    has_time = turn.time is not None and not has_target
+    rows = RowTimes(main, turn.time) if turn.time and not has_target else None
     related.unlinked.remove(other)
     if not has_target:  # earlier outcomes leak, unless the user states when they became known
         other = _select_columns(
             other, (c for c in other.profile.columns if c.name != related.target)
         )
-    proposal = propose_view(other, link, taken, turn.now, has_time=has_time)
+    proposal = propose_view(other, link, taken, turn.now, rows=rows)
+    proposal = remove_unknown(main, turn.time, proposal, turn.known, related.target)
     if turn.time is not None:
         proposal = allow_backfill(main, turn.time, proposal)
         warnings = (*proposal.warnings, *compare_times(main, turn.time, proposal))
@@ -203,6 +240,7 @@ def _find_odd_cells(proposal: Proposal) -> Counter[tuple[str, str]]:
             return Counter()
     texts = (one for one in table.profile.columns if one.type is ColumnType.STRING)
     categories = {value for one in texts for value, _ in one.values}  # `missing` applies to all
+    categories |= {"0", "-1"}  # in a time they mean that it is not set, but they are amounts too
     return found if categories.isdisjoint(cell for _, cell in found) else Counter()
 
 

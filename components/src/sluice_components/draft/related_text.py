@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from sluice_components.draft.columns import Role, Use
-from sluice_components.draft.related import RelatedTables, build_view, describe_unlinked, format_key
+from sluice_components.draft.related import RelatedTables, build_view, format_key
 from sluice_components.draft.views import Proposal
 from sluice_components.draft.yaml_text import list_source_keys, write_comment, write_value
 from sluice_components.plural import format_count
@@ -30,6 +30,7 @@ def adjust_roles(roles: Sequence[Role], related: RelatedTables) -> list[Role]:
 def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
     """Yield the `joins` and `views` sections, if they have entries."""
     joins, views, used = list[str](), list[str](), _list_used(roles)
+    notes = list[str]()
     for proposal in related.proposals:
         table = proposal.table
         source = {"source": list_source_keys(table.source, table.profile.format)}
@@ -38,7 +39,9 @@ def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str
             copied = build_view(proposal, joined)
             keys = {"on": format_key(proposal.link), "columns": copied["latest"]}
             joins += _write_entry(source | keys | {"rename": copied.get("rename")})
-        if viewed:
+        if not viewed:
+            notes += map(write_comment, proposal.warnings)
+        else:
             views += map(write_comment, _list_doubts(proposal))
             views += _write_entry({"name": table.name} | source | build_view(proposal, viewed))
     if joins:
@@ -46,8 +49,10 @@ def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str
     if views:
         why = "# these features are looked up by key, as they were known at the time of each row"
         yield "\n".join([why, "views:", *views])
+    if notes:
+        yield "\n".join(notes)
     for table in related.unlinked:
-        yield write_comment(describe_unlinked(related.main, table))
+        yield write_comment(related.explain(table))
 
 
 def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
@@ -66,7 +71,7 @@ def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]
         )
         yield from _list_doubts(proposal)
     for table in related.unlinked:
-        yield describe_unlinked(related.main, table)
+        yield related.explain(table)
 
 
 def _list_used(roles: Sequence[Role]) -> set[str]:

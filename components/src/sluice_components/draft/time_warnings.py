@@ -4,17 +4,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-import pyarrow as pa
-import pyarrow.compute as pc
 from sluice_topics.metadata import TIMESTAMP
 
 from sluice_components.draft.links import Table
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.views import Proposal
 from sluice_components.project.field_types import parse_duration
-from sluice_components.table.arrow_types import to_text
 from sluice_components.table.profile import ColumnProfile
-from sluice_components.table.times import ZONE_PATTERN
 
 
 def allow_backfill(main: Table, time: ColumnProfile, proposal: Proposal) -> Proposal:
@@ -39,7 +35,7 @@ def allow_backfill(main: Table, time: ColumnProfile, proposal: Proposal) -> Prop
 
 
 def compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Iterator[str]:
-    """Yield the ways in which the events may leak the outcome or miss their rows."""
+    """Yield a warning if the events and the rows are from different periods."""
     table, settings = proposal.table, proposal.settings
     if "time" not in settings:
         return
@@ -47,18 +43,6 @@ def compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Itera
     known = next(one for one in table.profile.columns if one.name == name)
     rows, events = _read_times(main, time), _read_times(table, known)
     here, there = f"{table.source.title}: {name}", f"{time.name} in {main.source.title}"
-    if _has_only_days(events):
-        if not _has_only_days(rows):
-            yield (
-                f"{here} has no time of day, so a row also sees the later events of its own day, "
-                "which can leak the outcome; add the times, or set `known_at` to a column with the "
-                "next day"
-            )
-    elif (has_zone := _has_zone(table, known)) != _has_zone(main, time):
-        yield (
-            f"{here} has {'a' if has_zone else 'no'} time zone, unlike {there}; times without one "
-            "are read as UTC, so add the offset if they are local"
-        )
     is_old = proposal.max_age and events.max() + parse_duration(proposal.max_age) < rows.min()
     if is_old or events.min() >= rows.max():
         yield (
@@ -69,17 +53,6 @@ def compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Itera
 
 def _read_times(table: Table, column: ColumnProfile) -> Any:
     return Sample(table.profile).read(column).dropna()
-
-
-def _has_only_days(times: Any) -> bool:
-    return bool((times == times.dt.normalize()).all())
-
-
-def _has_zone(table: Table, column: ColumnProfile) -> bool:
-    cells = table.profile.sample[column.name]
-    if pa.types.is_timestamp(cells.type):
-        return cells.type.tz is not None or column.name == TIMESTAMP  # Kafka uses UTC
-    return bool(pc.any(pc.match_substring_regex(to_text(cells), ZONE_PATTERN)).as_py())
 
 
 def _describe_range(times: Any) -> str:

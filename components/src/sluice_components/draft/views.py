@@ -9,7 +9,16 @@ from typing import Any, Final
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import find_date_flaw, find_flaw, is_other_time
-from sluice_components.draft.links import Link, Table, is_id_name, is_own_id
+from sluice_components.draft.delays import RowTimes, choose_delay
+from sluice_components.draft.known import UPDATE, VERSION_START, find_later_date
+from sluice_components.draft.links import Link, Table, is_own_id
+from sluice_components.draft.names import (
+    is_change_name,
+    is_id_name,
+    is_label_name,
+    is_quantity_name,
+    split_words,
+)
 from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
 from sluice_components.plural import format_count
@@ -27,6 +36,8 @@ _MOSTLY_DISTINCT: Final = 0.9
 _FEW_MISSING: Final = 0.05
 """The share of events without a time up to which a date column is a first choice."""
 _ARRIVAL: Final = re.compile(r"arriv|ingest|load|known|receiv|record|insert|publish", re.IGNORECASE)
+_END: Final = frozenset({"end", "ended", "finish", "finished", "stop", "stopped"})
+_LONG_CODE: Final = 10**7
 _CALENDAR: Final = frozenset({"year", "month", "day", "hour", "minute"})
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
 
@@ -40,6 +51,13 @@ class Feature:
     column: str = ""
     """The column whose latest value is used. Empty for an aggregate."""
     aggregate: dict[str, Any] | None = None
+
+    @property
+    def origin(self) -> str:
+        """The column that the feature reads, or "" if it only counts rows."""
+        keys = self.aggregate or {}
+        read = (*keys.get("where", ()), *(keys.get(one) for one in ("mean", "min", "max")))
+        return self.column or next(filter(None, read), "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +74,7 @@ class Proposal:
 
 
 def propose_view(
-    table: Table, link: Link, taken: Collection[str], now: datetime | None, *, has_time: bool
+    table: Table, link: Link, taken: Collection[str], now: datetime | None, *, rows: RowTimes | None
 ) -> Proposal:
     """Propose the columns of a table with a unique key, or summaries of a table of events.
 
@@ -65,21 +83,29 @@ def propose_view(
         link: Its key.
         taken: The names that other columns already have.
         now: The current time in UTC.
-        has_time: Whether the main table has a time column.
+        rows: The times of the main table, if the table is joined by time.
     """
     sample = Sample(table.profile)
     distinct, twins = _separate_twins(table, link)
     taken = {name.lower() for name in taken}
     dates = [one for one in distinct if one.type is ColumnType.TIMESTAMP]
-    times = _choose_times(_list_usable_dates(sample, link, dates, now)) if has_time else {}
+    times = _choose_times(_list_usable_dates(sample, link, dates, now)) if rows else {}
+    if times and "known_at" not in times and not link.other.is_unique:
+        times |= _find_end(sample, times["time"], dates)
     columns = [
         column
         for column in distinct
         if column is not link.other and column not in times.values() and not find_flaw(column)
-        if has_time or column not in dates  # it would be mistaken for the time of the row
     ]
     settings = {key: column.name for key, column in times.items()}
-    warnings = (*_iter_warnings(table, link, dates, times), *twins)
+    warnings = (*_iter_warnings(table, link, times), *twins)
+    delay = (
+        choose_delay(rows, table, [*times.values()][-1])
+        if rows and times and not link.other.is_unique
+        else None
+    )
+    if delay:
+        settings["delay"], warnings = delay.length, (*warnings, *delay.reasons)
     if link.other.is_unique:
         features = [_copy(table, one, prefixed=one.name.lower() in taken) for one in columns]
         max_age = ""
@@ -87,7 +113,8 @@ def propose_view(
         windows = _choose_windows(sample, link, times["time"]) if times else ("", "")
         features = [*_propose_summaries(table, columns, windows)]
         settings |= _find_event_id(table, link, distinct)
-        max_age = windows[-1]
+        is_version = any(one.search(settings.get("time", "")) for one in (UPDATE, VERSION_START))
+        max_age = "" if is_version else windows[-1]  # a version is valid until the next one
     named = {one.name.lower(): one for one in features}
     return Proposal(
         table=table,
@@ -119,9 +146,15 @@ def _list_usable_dates(
     """Events get a time even if its column has flaws, because without one they leak the outcome."""
     filled = [one for one in dates if not find_flaw(one)]
     if link.other.is_unique:
-        return [one for one in filled if not find_date_flaw(sample, one, now)]
+        return [
+            one
+            for one in filled
+            if not (is_change_name(one.name) or find_date_flaw(sample, one, now))
+        ]
     own = [one for one in filled if not is_other_time(one)]
-    nearly_whole = [one for one in own if one.missing <= _FEW_MISSING * one.rows]
+    nearly_whole = [
+        one for one in own if one.missing + sum(n for _, n in one.odd) <= _FEW_MISSING * one.rows
+    ]
     sound = [
         one
         for one in nearly_whole
@@ -131,16 +164,28 @@ def _list_usable_dates(
 
 
 def _choose_times(dates: Sequence[ColumnProfile]) -> dict[str, ColumnProfile]:
-    ordered = sorted(dates, key=lambda column: bool(_ARRIVAL.search(column.name)))
+    ordered = sorted(
+        dates, key=lambda one: (is_change_name(one.name), bool(_ARRIVAL.search(one.name)))
+    )
     arrivals = [column for column in ordered[1:] if _ARRIVAL.search(column.name)]
     return dict(zip(("time", "known_at"), (*ordered[:1], *arrivals), strict=False))
 
 
-def _iter_warnings(
-    table: Table, link: Link, dates: Sequence[ColumnProfile], times: dict[str, ColumnProfile]
-) -> Iterator[str]:
+def _find_end(
+    sample: Sample, time: ColumnProfile, dates: Sequence[ColumnProfile]
+) -> dict[str, ColumnProfile]:
+    """Return `known_at` for events with a duration, whose values are complete only at their end."""
+    ends = [
+        one for one in dates if _END & {*split_words(one.name)} and not (one.missing or one.odd)
+    ]
+    is_period = (
+        ends and not VERSION_START.search(time.name) and find_later_date(sample, time, ends[:1])
+    )
+    return {"known_at": ends[0]} if is_period else {}
+
+
+def _iter_warnings(table: Table, link: Link, times: dict[str, ColumnProfile]) -> Iterator[str]:
     title = table.source.title
-    others = [column.name for column in dates if column not in times.values()]
     for column in times.values():
         if column.missing:
             rows = format_count(column.missing, "row")
@@ -151,17 +196,6 @@ def _iter_warnings(
         yield (
             f"{title}: a few values of {key.name} occur more than once, so its rows are summarized "
             "as events; if it should have one row per key, remove the duplicates"
-        )
-    if not times and not key.is_unique:
-        yield (
-            f"{title}: all of its rows are used, because it or the main table has no time column; "
-            "rows that were added after the outcome leak it; if the dates are numbers, such as "
-            "930705, start again with their pattern, as in --source dates=%y%m%d"
-        )
-    elif times and others:
-        yield (
-            f"{title}: a row counts as known at {[*times.values()][-1].name}; if it is complete "
-            f"only at {' or '.join(others)}, set `known_at` to that column"
         )
 
 
@@ -193,7 +227,7 @@ def _propose_summaries(
     measured = [
         column
         for column in columns
-        if column.name.lower() not in _CALENDAR and not is_id_name(column.name)
+        if column.name.lower() not in _CALENDAR and not _is_identifier(column)
         if not looks_personal(table.profile, column)
     ]
     for window in windows:
@@ -209,6 +243,22 @@ def _propose_summaries(
                 yield _aggregate(name, "count", "*", long, where={column.name: value})
         if long and column.type is not ColumnType.TIMESTAMP:
             yield _copy(table, column, prefixed=True)
+
+
+def _is_identifier(column: ColumnProfile) -> bool:
+    """Recognize IDs, and times in an unknown format, by their name or their long, equal length."""
+    if column.type is not ColumnType.INTEGER or column.minimum is None:
+        return is_id_name(column.name)
+    is_even = column.minimum >= _LONG_CODE and len(f"{column.minimum:.0f}") == len(
+        f"{column.maximum:.0f}"
+    )
+    is_serial = column.is_unique and column.maximum == column.minimum + column.rows - 1
+    is_date = bool({"date", "timestamp"} & {*split_words(column.name)[-1:]})
+    return (
+        is_label_name(column.name)
+        or is_date
+        or ((is_even or is_serial) and not is_quantity_name(column.name))
+    )
 
 
 def _aggregate(subject: str, function: str, column: str, window: str, **more: Any) -> Feature:

@@ -127,6 +127,7 @@ def _build_files(package: ModelPackage, compilation: Compilation, name: str) -> 
         "package": package.digest,
         "contract": package.contract.model_dump(mode="json"),
         "learned": find_learned_texts(package.contract, package.profile),
+        "spellings": package.spellings,
         "compiled": compilation.model_dump(mode="json"),
     }
     files = _collect_code() | {

@@ -35,6 +35,7 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.format import MISSING_WORDS, FileType, NumberStyle
 from sluice_components.table.profile import ColumnProfile, profile_table
 from sluice_components.table.read import choose_type, read_table
+from sluice_components.table.spellings import describe_spellings, observe_column
 from sluice_components.table.workbook import check_error_cells
 
 NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
@@ -266,6 +267,12 @@ class SampleTable:
                 minutes = minutes.mask(parts[1] == "-", -minutes).mask(parts[0].notna(), 0)
                 if minutes.notna().any():
                     yield one.name, minutes
+
+    def describe_spellings(self, columns: Sequence[Column]) -> dict[str, Any]:
+        """Return how the sample writes the values of these columns."""
+        written = self._profile.format
+        facts = {c.name: observe_column(self._table[c.name], c.type, written) for c in columns}
+        return describe_spellings(written, dict.fromkeys(facts, written), facts)
 
     def _read(self, columns: Sequence[Column]) -> pd.DataFrame:
         rows, refusals = check_rows({one.name: self._convert(one) for one in columns}, columns)

@@ -33,7 +33,7 @@ from sluice_package.imported.description import (
 )
 from sluice_package.imported.flavours import SourceModel
 from sluice_package.imported.model import ImportedModel, shape_rows
-from sluice_package.layout import COMPILED, MODEL, OBJECTIVE
+from sluice_package.layout import COMPILED, MODEL, OBJECTIVE, SPELLINGS
 from sluice_package.model_loader import format_exception
 from sluice_package.objective import (
     Goal,
@@ -174,6 +174,8 @@ def _import(
     compilation = _compile(model, contract, found.rows, sample, to)
     lineage = build_lineage(name, to / SOURCE, model, sample)
     _write_descriptions(model, contract, lineage["environment"]["requirements"], to)
+    spellings = sample.describe_spellings(contract.input.columns)
+    write_atomically(to / SPELLINGS, canonical_json(spellings))
     seal(
         to,
         contract=contract,

@@ -17,6 +17,7 @@ from sluice_components.project.config import UNREADABLE
 from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_without_doubt
 from sluice_components.table.format import TableFormat
+from sluice_components.table.spellings import Facts, observe_column
 
 Contract = Mapping[str, Column]
 Columns = dict[str, pa.ChunkedArray]
@@ -35,15 +36,20 @@ def convert_columns(
     where: str,
     formats: Mapping[str, TableFormat],
     stored: Mapping[str, str] | None = None,
+    *,
+    facts: Facts | None = None,
 ) -> pd.DataFrame:
     """Convert columns to the contract's types, given the format of each.
 
     Each column is removed from `columns` as it is converted, to avoid holding two copies.
     Messages use the names in `stored`, if the source has other names than the contract.
+    `facts` receives the spelling of each column that it does not have yet.
     """
     series = dict[str, "pd.Series[Any]"]()
     for name in tuple(columns):
         column, shown = find_column(contract, name), (stored or {}).get(name, name)
+        if facts is not None and name not in facts:
+            facts[name] = observe_column(columns[name], column.type, formats[name])
         found = convert_without_doubt(
             columns.pop(name), column.type, f"{where}: the column {shown!r}", formats[name]
         )

@@ -25,6 +25,7 @@ from sluice_components.table.format import TableFormat
 from sluice_components.table.origin import save_origin
 from sluice_components.table.read import LoadedTable
 from sluice_components.table.settle import ColumnEvidence, count_piece, find_doubtful
+from sluice_components.table.spellings import Facts
 
 PART_ROWS: Final = 2**18
 PART_BYTES: Final = 2**25
@@ -48,6 +49,7 @@ class _Piece(NamedTuple):
 
 class _Converted(NamedTuple):
     path: str
+    facts: Facts
     filled: frozenset[str]
     """The columns that have a value."""
     unreadable: Mapping[str, tuple[int, str]]
@@ -60,6 +62,8 @@ def load_parts(
     names: Mapping[str, str],
     contract: Mapping[str, Column],
     where: str,
+    *,
+    facts: Facts | None = None,
 ) -> Parts:
     """Write the converted rows of a source as parts, numbered from 0.
 
@@ -69,6 +73,7 @@ def load_parts(
         names: The stored name of each column of the result.
         contract: The types. Columns that it lacks are read as text.
         where: The source's name for messages.
+        facts: Receives the spelling of each column that it does not have yet.
 
     Raises:
         SourceError: A file is corrupt, has no rows or lacks a column.
@@ -93,6 +98,9 @@ def load_parts(
     parts = map_parts(engine, "converting", task.convert, [(one, formats) for one in pieces])
     for piece in pieces:
         Path(piece.path).unlink()
+    if facts is not None:
+        for name in names:
+            facts.setdefault(name, {fact for part in parts for fact in part.facts[name]})
     return Parts([part.path for part in parts], list(_list_columns(parts, task)))
 
 
@@ -132,10 +140,12 @@ class _PartConverter:
         piece, formats = item
         loaded = self.read(feather.read_table(piece.path))
         cells = {name: loaded.table[name] for name in self.columns}
-        frame = convert_columns(cells, self.columns, self.where, formats, self.stored)
+        facts = Facts()
+        frame = convert_columns(cells, self.columns, self.where, formats, self.stored, facts=facts)
         frame.index = pd.RangeIndex(piece.first, piece.first + len(frame))
         texts = {name: frame.get(f"{UNREADABLE}{name}") for name in self.columns}
         return _Converted(
+            facts=facts,
             filled=frozenset(name for name in self.columns if frame[name].notna().any()),
             unreadable={
                 name: (int(text.count()), text.dropna().iloc[0])

@@ -42,6 +42,7 @@ from sluice_components.project.config import UNREADABLE, Join, as_parameter
 from sluice_components.project.engine import EngineSettings
 from sluice_components.project.source import Source
 from sluice_components.project.views import ViewJoin
+from sluice_components.table.spellings import Facts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +55,8 @@ class Tables:
     joins: Sequence[Join]
     views: ViewJoin
     screen: Screen | None = None
+    facts: Facts | None = None
+    """Receives the spelling of each column."""
 
 
 def write_parts(
@@ -72,7 +75,9 @@ def write_parts(
         )
     settings = _locate_spill(settings, base)
     with open_engine(settings, raw) as engine:
-        builder = _PartBuilder(engine=engine, contract=contract, base=base, screen=tables.screen)
+        builder = _PartBuilder(
+            engine=engine, contract=contract, base=base, screen=tables.screen, facts=tables.facts
+        )
         rows = builder.load(tables.source, {name: name for name in tables.needed})
         for join in tables.joins:
             rows = builder.join(rows, join)
@@ -102,12 +107,13 @@ class _PartBuilder:
     contract: Contract
     base: Path | str
     screen: Screen | None
+    facts: Facts | None
 
     def load(self, source: Source, names: Mapping[str, str]) -> Parts:
         """Read a source, given the stored name of each column of the result."""
         opened, where = open_source(self.base, source), name_source(source, self.base)
         require_size_limit(opened.files, len(names))
-        return load_parts(self.engine, opened, names, self.contract, where)
+        return load_parts(self.engine, opened, names, self.contract, where, facts=self.facts)
 
     def join(self, left: Parts, join: Join) -> Parts:
         """Add the columns of a left join. A missing key never matches.

@@ -34,8 +34,10 @@ from sluice_components.project.source import Source
 from sluice_components.project.views import NO_VIEWS, View, ViewJoin
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
+from sluice_components.table.format import FileType
 from sluice_components.table.origin import save_origin
-from sluice_components.table.read import LoadedTable
+from sluice_components.table.read import LoadedTable, choose_type
+from sluice_components.table.spellings import OMITTED, Facts, pack_facts
 from sluice_components.table.topic_file import list_warnings
 
 Plain = dict[str, Any]
@@ -53,6 +55,7 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
     engine: EngineSettings | None = None,
     may_switch: bool = True,
     screen: Screen | None = None,
+    facts: Facts | None = None,
 ) -> TableSummary:
     """Write a Parquet table with the contract's columns and every row of the source.
 
@@ -62,6 +65,7 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
     With an `engine`, the table is written in parts, and the later stages use that engine too.
     Without one, a table that does not fit in memory switches to DuckDB if `may_switch` allows it.
     A `screen` removes the rows of erased subjects, and replaces personal values.
+    `facts` receives the spelling of each column.
 
     Raises:
         SourceError: A file is missing, empty or corrupt, or lacks a column.
@@ -72,13 +76,17 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
         contract = {column.name: column for column in columns}
         needed = _needed_columns(contract, joins, views.views)
         if engine is None and (not may_switch or _fits(source, joins, views, needed, base)):
-            frame = build_table(source, joins, columns, base=base, views=views, screen=screen)
+            frame = build_table(
+                source, joins, columns, base=base, views=views, screen=screen, facts=facts
+            )
             return write_frame(frame, raw)
         if joins or views.views:
             _require_free_names(column_names(base, source), source, joins, views.views)
         from sluice_components.ingest.parts import Tables, write_parts  # noqa: PLC0415 - slow import
 
-        tables = Tables(source=source, needed=needed, joins=joins, views=views, screen=screen)
+        tables = Tables(
+            source=source, needed=needed, joins=joins, views=views, screen=screen, facts=facts
+        )
         return write_parts(tables, contract, base, raw, engine or EngineSettings()).summarize()
     except DataError as error:
         if not find_personal(columns):
@@ -110,6 +118,7 @@ def ingest_plain(
     def attempt() -> dict[str, Any]:
         if screen:
             screen.erased_rows = 0
+        facts = Facts()
         with require_unchanged(base, sources, content):
             summary = ingest(
                 main,
@@ -121,18 +130,38 @@ def ingest_plain(
                 engine=settings,
                 may_switch=may_switch,
                 screen=screen,
+                facts=facts,
             )
+            if _has_records(main, base):
+                own = facts.keys() - {name for join in joined for name in join.names}
+                facts |= {
+                    c.name: {*facts[c.name], OMITTED}
+                    for c in columns
+                    if c.nullable and c.name in own
+                }
+            spellings = pack_facts(facts, [column.name for column in columns])
             topics = [file for one in sources if one.is_topic for file in open_files(base, one)]
             read = {*summary.columns, *(name for join in joined for name in join.columns)}
             read.update(*(spec.types for spec in views.build_specs(columns)))
             warnings = list_warnings(topics, read)
-            notes = {"versions": find_versions(base, sources), "warnings": warnings}
+            notes = {
+                "versions": find_versions(base, sources),
+                "warnings": warnings,
+                "spellings": spellings,
+            }
         for warning in warnings:
             print(f"warning: {warning}", flush=True)  # noqa: T201 - to the step's log
         found = {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
         return found | {key: value for key, value in notes.items() if value}
 
     return retry(attempt, StoreUnavailableError)
+
+
+def _has_records(source: Source, base: str) -> bool:
+    """Return whether the rows of a source can omit fields."""
+    if source.is_topic or source.rows or source.pages:
+        return True
+    return choose_type(open_files(base, source)[0], source) is FileType.JSON
 
 
 def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:
@@ -151,6 +180,7 @@ def build_table(
     base: Path | str,
     views: ViewJoin = NO_VIEWS,
     screen: Screen | None = None,
+    facts: Facts | None = None,
 ) -> pd.DataFrame:
     """Build the table that `ingest` writes."""
     contract = {column.name: column for column in columns}
@@ -160,10 +190,10 @@ def build_table(
     require_memory(open_files(base, source), len(needed))
     origin, cells = _part(read_source(base, source, needed))
     frame = convert_columns(
-        cells, contract, name_source(source, base), dict.fromkeys(cells, source)
+        cells, contract, name_source(source, base), dict.fromkeys(cells, source), facts=facts
     )
     for join in joins:
-        frame = _join_source(frame, join, contract, base, screen)
+        frame = _join_source(frame, join, contract, base, screen, facts=facts)
     if views.views:
         frame = _add_features(frame, views, contract, base, screen)
     extra = [name for name in frame.columns if name.startswith(UNREADABLE)]
@@ -220,7 +250,13 @@ def _needed_columns(contract: Contract, joins: Sequence[Join], views: Sequence[V
 
 
 def _join_source(
-    frame: pd.DataFrame, join: Join, contract: Contract, base: Path | str, screen: Screen | None
+    frame: pd.DataFrame,
+    join: Join,
+    contract: Contract,
+    base: Path | str,
+    screen: Screen | None,
+    *,
+    facts: Facts | None,
 ) -> pd.DataFrame:
     there = join.keys | dict(zip(join.names, join.columns, strict=True))
     if screen and (subject := screen.find_column(join, column_names(base, join.source))):
@@ -229,7 +265,9 @@ def _join_source(
     where = name_source(join.source, base)
     renamed = {new: columns[old] for new, old in there.items()}
     columns.clear()
-    right = convert_columns(renamed, contract, where, dict.fromkeys(renamed, join.source), there)
+    right = convert_columns(
+        renamed, contract, where, dict.fromkeys(renamed, join.source), there, facts=facts
+    )
     if screen and SUBJECT in there:
         right = screen.filter_rows(right, SUBJECT)
     strays = [SUBJECT, *(f"{UNREADABLE}{key}" for key in join.on)]

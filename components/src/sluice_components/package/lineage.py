@@ -21,6 +21,8 @@ class Origin:
     training_rows: int
     versions: Mapping[str, str] = field(default_factory=dict)
     """The version that was read of each Delta, Iceberg or DVC source, by the source's title."""
+    spellings: str = ""
+    """How the sources wrote each column, as `ingest` packed it."""
     commit: str = ""
     """The git commit of the project directory, with `-dirty` if it had uncommitted changes."""
     source_rows: int | None = None

@@ -22,7 +22,15 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.digest import canonical_json
-from sluice_package.layout import COMPILED, OBJECTIVE, ROW_HASHES, SEGMENTS, VARIATION, VIEWS
+from sluice_package.layout import (
+    COMPILED,
+    OBJECTIVE,
+    ROW_HASHES,
+    SEGMENTS,
+    SPELLINGS,
+    VARIATION,
+    VIEWS,
+)
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -48,6 +56,7 @@ from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_revi
 from sluice_components.row_hashes import dump_row_hashes
 from sluice_components.row_sample import read_sample
 from sluice_components.step_failure import report_permanent_failure
+from sluice_components.table.spellings import describe_spellings, unpack_facts
 
 Plain = dict[str, Any]
 
@@ -91,6 +100,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     reference = Reference.from_profile(contract, profile)
     variation = measure_variation(reference, inputs.model, train, project.time)
     write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    write_atomically(to / SPELLINGS, canonical_json(_describe_spellings(project, inputs.origin)))
     if objective := inputs.found.objective:
         write_atomically(to / OBJECTIVE, objective.model_dump_json().encode())
     if segments := inputs.found.segments:
@@ -128,6 +138,13 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
             compilation,
         ),
     )
+
+
+def _describe_spellings(project: Project, origin: Origin) -> Plain:
+    names = [column.name for column in project.columns]
+    formats = dict.fromkeys(names, project.source)
+    formats |= {name: join.source for join in project.joins for name in join.names}
+    return describe_spellings(project.source, formats, unpack_facts(origin.spellings, names))
 
 
 def _drop_features(project: Project, found: Evaluation) -> Project:

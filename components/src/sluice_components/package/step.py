@@ -31,6 +31,7 @@ def package(
         paths["holdout"] = holdout.path
     origin = {"raw_digest": raw.metadata["digest"], "commit": commit}
     origin["versions"] = dict(raw.metadata.get("versions", {}))
+    origin["spellings"] = raw.metadata.get("spellings", "")
     if "privacy" in raw.metadata:
         origin["privacy"] = dict(raw.metadata["privacy"])
     if quarantine is not None:

@@ -11,18 +11,15 @@ import pandas as pd
 import pyarrow as pa
 from sluice_base.text import Text
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
-from sluice_package.learned_texts import find_learned_texts
 from sluice_package.model_loader import UnusableModelError, format_versions
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.predictor import NoAnswerError, Predictor, load_predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
-from sluice_package.schema import ColumnType
 from sluice_package.summary import Summary, summarize
 
 from sluice_components.predict.contract_check import Refusals, check_rows
 from sluice_components.predict.errors import OutputError
-from sluice_components.predict.spellings import Spellings
 from sluice_components.table.convert import Converted, SettledFormat, convert_column
 
 _THREAD_ROWS: Final = 8192
@@ -62,12 +59,6 @@ class BatchModel:
         names, views = {column.name for column in self.columns}, package.views
         lookup = views.lookup_columns if views else ()
         self._lookup_columns = [column for column in lookup if column.name not in names]
-        learned = find_learned_texts(package.contract, package.profile)
-        self._spellings = {
-            column.name: Spellings(column.categories or learned.get(column.name) or ())
-            for column in self.columns
-            if column.type is ColumnType.STRING
-        }
         self.reference = Reference.from_package(package)
         self.predictor = load_predictor(package, compiled=not _is_original_faster(package))
         numbers = [CONFIDENCE] if self.predictor.has_confidence else []
@@ -90,9 +81,8 @@ class BatchModel:
 
     def answer(self, cells: Mapping[str, Converted]) -> Answers:
         """Predict or reject each row, and summarize the results."""
-        restored = {name: one.restore(cells[name]) for name, one in self._spellings.items()}
         lookup = [column for column in self._lookup_columns if column.name in cells]
-        sound, refusals = check_rows({**cells, **restored}, [*lookup, *self.columns])
+        sound, refusals = check_rows(cells, [*lookup, *self.columns])
         sound = sound.drop(columns=[column.name for column in lookup]) if lookup else sound
         summary = Summary(refused=len(refusals.by_row), refused_columns=refusals.by_column)
         outputs = pa.concat_tables([self.outputs.empty_table(), *self._predict(sound, refusals)])

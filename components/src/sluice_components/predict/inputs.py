@@ -1,6 +1,7 @@
 """Converts source cells to model inputs, including the columns that the project joins."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -19,9 +20,8 @@ from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.config import Join
 from sluice_components.project.source import Source
-from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import Converted, SettledFormat, convert_without_doubt
-from sluice_components.table.declared import find_declared, to_input
+from sluice_components.table.declared import read_input
 from sluice_components.table.settle import ColumnEvidence, collect_evidence
 
 Cells = dict[str, Converted]
@@ -65,13 +65,27 @@ class InputReader:
             if lacking := needed.intersection(join.names).difference(rows.schema.names):
                 self._lookups.insert(0, _Lookup(join, sorted(lacking), types, base))
                 needed = (needed - lacking) | set(join.on)
-        rows.require_columns(sorted(needed), "which the model's project uses as a join key")
+        omitted = needed.intersection(training.list_omitted()).difference(rows.schema.names)
+        rows.require_columns(
+            sorted(needed - omitted), "which the model's project uses as a join key"
+        )
         self._title = rows.title
         self._types = {name: types[name] for name in sorted(needed)}
         stated = training.inherit_cells(source)
         evidence = collect_evidence(partial(_map_pieces, rows), self._types, stated)
-        self._formats = {name: one.settle(stated) for name, one in evidence.items()}
+        self._formats = {
+            name: one.settle(training.inherit_cells(source, name)) for name, one in evidence.items()
+        }
+        contract = {column.name: column for column in (*training.columns, *inputs)}
+        self._restorers = {
+            name: training.build_restorer(contract.get(name) or Column(name=name, type=kind))
+            for name, kind in types.items()
+        }
         self.warnings = [] if source.number_style else _find_doubts(evidence, stated)
+        self.warnings += [
+            f"{name}: no row has this field, so all of its values are missing"
+            for name in sorted(omitted)
+        ]
 
     @property
     def joined(self) -> dict[str, str]:
@@ -85,13 +99,17 @@ class InputReader:
             cells |= lookup.find(cells)
         for name, (stored, kind) in self._features.items():
             cells[name] = convert_without_doubt(piece[stored], kind, name, SettledFormat())
+        for name in cells.keys() - self._types.keys():  # other tables can change their spelling too
+            texts = cells[name].values  # noqa: PD011 - Arrow
+            if pa.types.is_string(texts.type):
+                cells[name] = replace(cells[name], values=self._restorers[name].match(texts))
         return cells
 
     def _convert_column(self, piece: pa.Table, name: str) -> Converted:
         written, where = self._formats[name], f"{self._title}: the column {name!r}"
         if name in piece.schema.names:
-            column = to_input(piece[name], find_declared(piece.field(name)))
-            column = clean_text(column, written.missing)
+            column = read_input(piece[name], piece.field(name), written.timezone)
+            column = self._restorers[name].restore(column, written.missing)
         else:
             column = pa.chunked_array([pa.nulls(len(piece), pa.string())])
         return convert_without_doubt(column, self._types[name], where, written)

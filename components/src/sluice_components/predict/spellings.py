@@ -1,46 +1,50 @@
-"""Matches categories that another tool has written differently, such as `3.0` for `3`."""
+"""Reads the cells of a batch that another tool has parsed or rewritten, as a model server does."""
 
-import re
-from collections.abc import Collection, Iterator
-from dataclasses import replace
-from typing import Final
+from collections.abc import Collection
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_package.portable.spelling import Categories, Spelling
+from sluice_package.schema import Column, ColumnType
 
-from sluice_components.table.convert import Converted
-
-_WHOLE: Final = re.compile(r"(0|-?[1-9][0-9]*)(\.0)?")
-
-
-class Spellings:
-    """The other spellings of a column's known categories.
-
-    pandas writes integer codes as `3.0` once one of them is missing, and tools differ in how they
-    capitalize booleans. A spelling that is itself a known category is never changed.
-    """
-
-    def __init__(self, known: Collection[str]) -> None:
-        categories = frozenset(known)
-        meant = {
-            other: text
-            for text in sorted(categories)
-            for other in _list_spellings(text)
-            if other not in categories
-        }
-        self._others = pa.array(list(meant), pa.string())
-        self._meant = pa.array(list(meant.values()), pa.string())
-
-    def restore(self, cells: Converted) -> Converted:
-        """Return the cells with each category spelled as in training."""
-        if not len(self._others):
-            return cells
-        places = pc.index_in(cells.values, value_set=self._others)
-        return replace(cells, values=pc.coalesce(pc.take(self._meant, places), cells.values))
+from sluice_components.table.arrow_types import has_text, simplify_type, to_text
+from sluice_components.table.cells import clean_text
 
 
-def _list_spellings(text: str) -> Iterator[str]:
-    if whole := _WHOLE.fullmatch(text):
-        yield from (whole[1], f"{whole[1]}.0")
-    elif text.lower() in {"true", "false"}:
-        yield from (text.lower(), text.upper(), text.title())
+class CellRestorer:
+    """Restores the cells of one column to the spelling of the training source."""
+
+    def __init__(self, column: Column, known: Collection[str], spelling: Spelling | None) -> None:
+        self._type, self._spelling = column.type, spelling or Spelling()
+        is_text = column.type is ColumnType.STRING
+        self._categories = Categories(
+            known if is_text else (), self._spelling, nullable=column.nullable or spelling is None
+        )
+
+    def restore(self, cells: pa.ChunkedArray, missing: Collection[str]) -> pa.ChunkedArray:
+        """Return trimmed cells, with null for missing values."""
+        cells, spelling = simplify_type(cells), self._spelling
+        if pa.types.is_integer(cells.type) or pa.types.is_floating(cells.type):
+            if spelling.sentinels:
+                marks = pa.array(map(float, spelling.sentinels), pa.float64())
+                cells = pc.if_else(
+                    pc.is_in(cells.cast(pa.float64(), safe=False), marks), None, cells
+                )
+            if spelling.padded and self._type is not ColumnType.BOOLEAN:
+                numbers = cells.unique()
+                codes = map(self._categories.read, numbers.to_pylist())
+                texts = pa.array([one if type(one) is str else None for one in codes], pa.string())
+                cells = pc.coalesce(pc.take(texts, pc.index_in(cells, numbers)), to_text(cells))
+        if self._type is not ColumnType.STRING or not has_text(cells.type):
+            return clean_text(cells, missing)
+        texts = to_text(clean_text(cells, missing))
+        if word := self._categories.read(None):
+            texts = texts.fill_null(word)
+        return self.match(texts)
+
+    def match(self, texts: pa.ChunkedArray) -> pa.ChunkedArray:
+        """Return the texts with each category spelled as in training."""
+        if not (aliases := self._categories.aliases):
+            return texts
+        places = pc.index_in(texts, pa.array(list(aliases)))
+        return pc.coalesce(pc.take(pa.array(list(aliases.values())), places), texts)

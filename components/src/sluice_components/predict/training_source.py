@@ -6,11 +6,14 @@ from contextlib import suppress
 from typing import Any, Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
+from sluice_package.learned_texts import find_learned_texts
 from sluice_package.package import ModelPackage
+from sluice_package.portable.spelling import find_spelling
 from sluice_package.schema import Column
 from sluice_package.views import PackagedViews
 
 from sluice_components.errors import SourceError
+from sluice_components.predict.spellings import CellRestorer
 from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target
@@ -19,9 +22,10 @@ from sluice_components.table.format import FileType
 from sluice_components.table.layout import find_encoding
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import choose_type, find_places, open_table
+from sluice_components.table.spellings import OMITTED, to_settings
 
 _NUMBER_KEYS: Final = frozenset({"decimal", "thousands"})
-_CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing"}
+_CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing", "timezone"}
 _LAYOUT_KEYS: Final = frozenset({"separator", "skip", "sheet"})
 _GUESSED_ENCODING: Final = "cp1252"
 """The encoding that is assumed for any text that is not Unicode."""
@@ -41,25 +45,38 @@ class TrainingSource(BaseModel):
     digest: str = ""
     """The digest of the package."""
 
+    spellings: dict[str, Any] | None = None
+    learned: dict[str, list[str]] = Field(default_factory=dict)
+    """The strings seen in training, by column."""
+
     @classmethod
     def from_package(cls, package: ModelPackage) -> Self:
         """Read the sections from the package's lineage."""
+        seen: dict[str, Any] = {
+            "spellings": package.spellings,
+            "learned": find_learned_texts(package.contract, package.profile),
+        }
         if package.is_imported:
-            return cls(source=Source(path=".", **package.lineage["import"]["table"]))
+            return cls(source=Source(path=".", **package.lineage["import"]["table"]), **seen)
         recorded = package.lineage.get("parameters")
         values = recorded.get("values", {}) if isinstance(recorded, dict) else {}
         return cls.model_validate(
-            {**values, "packaged_views": package.views, "digest": package.digest}
+            {**values, **seen, "packaged_views": package.views, "digest": package.digest}
         )
 
     def list_joined(self) -> list[str]:
         """Return the columns that the joins add."""
         return [name for join in self.joins for name in join.names]
 
+    def list_omitted(self) -> list[str]:
+        """Return the columns that records may omit."""
+        columns = self.spellings["columns"] if self.spellings else {}
+        return [name for name, keys in columns.items() if keys.get(OMITTED)]
+
     def list_required(self, inputs: Sequence[str]) -> list[str]:
         """Return the columns that a source must have, which no join or view can supply."""
         views = self.packaged_views
-        supplied = {*self.list_joined(), *(views.features if views else ())}
+        supplied = {*self.list_joined(), *self.list_omitted(), *(views.features if views else ())}
         keys = [key.name for key in views.keys] if views else []
         return [name for name in dict.fromkeys([*keys, *inputs]) if name not in supplied]
 
@@ -68,16 +85,28 @@ class TrainingSource(BaseModel):
         views = self.packaged_views
         keys = [key for join in self.joins for key in join.on]
         time = views.time.name if views and views.time else None
-        return [*self.list_joined(), *keys, *filter(None, (time, self.subject))]
+        return [
+            *self.list_joined(),
+            *self.list_omitted(),
+            *keys,
+            *filter(None, (time, self.subject)),
+        ]
 
     def name_feature_column(self, feature: str) -> str:
         """Return a computed feature's name in a chunk, which a candidate's feature cannot have."""
         return f"sluice:{self.digest}:{feature}"
 
-    def inherit_cells(self, source: Source) -> Source:
+    def inherit_cells(self, source: Source, column: str = "") -> Source:
         """Return the source with training's options for numbers, dates and missing values."""
         keys = _CELL_KEYS - _NUMBER_KEYS if source.number_style else _CELL_KEYS
-        return _fill(source, self.source.model_dump(include=set(keys)))
+        spelling = find_spelling(self.spellings, column)
+        trained = to_settings(spelling) if spelling else dict(self.source)
+        return _fill(source, {key: trained[key] for key in keys & trained.keys()})
+
+    def build_restorer(self, column: Column) -> CellRestorer:
+        """Return the object that restores a column's cells to their spelling in training."""
+        known = column.categories or self.learned.get(column.name, ())
+        return CellRestorer(column, known, find_spelling(self.spellings, column.name))
 
     def inherit_layout(self, source: Source, file: TableFile, needed: Sequence[str]) -> Source:
         """Return the source with training's layout, if that layout fits the file."""

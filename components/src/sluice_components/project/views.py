@@ -236,6 +236,8 @@ class View(Section):
     """
     id: ColumnName | None = None
     """Identifies an event, so that repeated deliveries count once."""
+    delay: _Length | None = Field(default=None, exclude_if=_is_unset)
+    """Treats each event as this much later. With `1d`, a date counts from the end of its day."""
     subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
     """The source's column with subjects. Defaults to one named like the project's."""
     inclusive: bool = Field(default=False, exclude_if=_is_unset)
@@ -314,6 +316,7 @@ class View(Section):
                     {"name": name, "column": column}
                     for name, column in zip(self.names, self.latest, strict=False)
                 ],
+                "delay": to_microseconds(self.delay) or 0,
                 "max_age": to_microseconds(self.max_age),
                 "aggregates": aggregates,
                 "known_at": self.arrival,

@@ -85,7 +85,7 @@ def _predict(package: ModelPackage, rows: pd.DataFrame) -> dict[str, list[Any]]:
 def _list_values(values: "pd.Series[Any]", column: Column) -> list[Any]:
     listed = [None if pd.isna(value) else value for value in values.tolist()]
     if column.type is ColumnType.TIMESTAMP:
-        return [value and value.isoformat() for value in listed]
+        return [value and f"{value.isoformat()}Z" for value in listed]
     return listed
 
 

@@ -12,33 +12,14 @@ from typing import Any, Final, Self
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_package.portable.number_text import NOTATION, SPACED, SPACER, STYLES
+from sluice_package.portable.time_text import DATE_PARTS, NAMED_UTC, UNIX_UNITS, has_zone_in_pattern
 
+from sluice_components.table.clocks import read_unix_times, to_utc
 from sluice_components.table.format import NumberStyle
+from sluice_components.table.times import ZONE_PATTERN
 
-_CURRENCY: Final = r"(?:[$€£¥₹]|EUR|USD|GBP|CHF)"
-_APOSTROPHE: Final = r"['\x{2019}]"
-_BLANK: Final = r"[ \x{00a0}\x{202f}\x{2009}]"
-_NOTATION: Final = (
-    (r"^\((.*[0-9].*)\)$", r"-\1"),  # accounting notation for negative amounts
-    (r"^[\x{2212}\x{2013}]", "-"),
-    (rf"^([-+]?){_BLANK}*{_CURRENCY}{_BLANK}*", r"\1"),
-    (rf"{_BLANK}*(?:{_CURRENCY}|%)$", ""),
-    (r"^([0-9.,]+)-$", r"-\1"),
-)
-_SPACED: Final = rf"^[-+]?[0-9]{{1,3}}(?:(?:{_BLANK}|{_APOSTROPHE})[0-9]{{3}})+(?:[.,][0-9]*)?$"
-_ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in _NOTATION), _SPACED))
-_EXPONENT: Final = r"(?:[eE][-+]?[0-9]+)?$"
-
-
-def _pattern(decimal: str, thousands: str) -> str:
-    grouped = rf"[1-9][0-9]{{0,2}}(?:{thousands}[0-9]{{3}})+(?:{decimal}[0-9]*)?"
-    return rf"^[-+]?(?:{grouped}|[0-9]+(?:{decimal}[0-9]*)?|{decimal}[0-9]+){_EXPONENT}"
-
-
-_STYLES: Final = {
-    NumberStyle.POINT: _pattern(r"\.", ","),
-    NumberStyle.COMMA: _pattern(",", r"\."),
-}
+_ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in NOTATION), SPACED))
 _DATE: Final = r"^([0-9]{1,2})([./-])([0-9]{1,2})[./-]([0-9]{4}|[0-9]{2})(?:[ T].*)?$"
 _ISO: Final = r"^[0-9]{4}(?:-?[0-9]{1,2}(?:-?[0-9]{1,2}(?:[ T].*)?)?)?$"
 _YEAR_FIRST: Final = r"^([0-9]{4})[./]([0-9]{1,2})[./]([0-9]{1,2})"
@@ -47,8 +28,6 @@ _CLOCKS: Final = (
     *("", " %H:%M", " %H:%M:%S", " %H:%M:%S.%f", " %I:%M %p", " %I:%M:%S %p"),
     *(" %H.%M", " %H.%M.%S"),
 )
-_NAMED_UTC: Final = r"(:[0-9.]+) ?(?:UTC|GMT)$"
-"""The timestamp suffix used by BigQuery and others: `2024-07-01 12:00:00 UTC`."""
 _WITH_NAMES: Final = ("%d %b %Y", "%d %B %Y", "%b %d %Y", "%B %d %Y", "%d %b %y")
 EXACT_FLOAT: Final = 2.0**53
 """Floats represent integers exactly up to this value."""
@@ -83,7 +62,7 @@ class NumberEvidence:
         plain = strip_notation(text)
         is_point, is_comma = (
             pc.fill_null(pc.match_substring_regex(plain, pattern), fill_value=False)
-            for pattern in _STYLES.values()
+            for pattern in STYLES.values()
         )
         both = pc.and_(is_point, is_comma)
         has_point, has_comma = (
@@ -183,10 +162,10 @@ def strip_notation(text: pa.ChunkedArray) -> pa.ChunkedArray:
     """Remove currencies, percent signs and grouping spaces, and write negatives with a minus."""
     if not pc.any(pc.match_substring_regex(text, _ANY_NOTATION)).as_py():
         return text
-    for pattern, plain in _NOTATION:
+    for pattern, plain in NOTATION:
         text = pc.replace_substring_regex(text, pattern, plain)
-    spaced = _matches(text, _SPACED)
-    joined = pc.replace_substring_regex(text, rf"{_BLANK}|{_APOSTROPHE}", "")
+    spaced = _matches(text, SPACED)
+    joined = pc.replace_substring_regex(text, SPACER, "")
     return pc.if_else(spaced, joined, text)
 
 
@@ -197,25 +176,49 @@ def to_plain_numbers(text: pa.ChunkedArray, style: NumberStyle) -> pa.ChunkedArr
         swapped = pc.replace_substring(pc.replace_substring(plain, ".", ""), ",", ".")
     else:
         swapped = pc.replace_substring(plain, ",", "")
-    return pc.if_else(_matches(plain, _STYLES[style]), swapped, text)
+    return pc.if_else(_matches(plain, STYLES[style]), swapped, text)
 
 
 def to_moments(
-    text: pa.ChunkedArray, dates: str | None, last_year: int | None = None
+    text: pa.ChunkedArray,
+    dates: str | None,
+    last_year: int | None = None,
+    timezone: str | None = None,
 ) -> pa.ChunkedArray:
     """Parse cells as UTC timestamps. Invalid or ambiguous dates become null.
 
     Args:
         text: Cells without surrounding whitespace.
-        dates: `day-first`, `month-first`, a strptime pattern, or None.
+        dates: `day-first`, `month-first`, a strptime pattern, a unit of Unix time, or None.
         last_year: The latest year that two digits can mean, or None for strptime's 2068.
+        timezone: The zone of the times that state none. Defaults to UTC.
     """
-    if dates is None or "%" not in dates:  # a pattern may require the time zone name
-        text = pc.replace_substring_regex(text, _NAMED_UTC, r"\1")
+    unit = UNIX_UNITS.get(dates or "")
+    if unit is None and "%" in (dates or ""):  # a pattern can have only digits too
+        found = _read_calendar(text, dates, last_year, timezone)
+        return pc.coalesce(found, read_unix_times(pc.if_else(found.is_null(), text, None), None))
+    found = read_unix_times(text, unit)
+    if found.null_count == text.null_count:
+        return found
+    rest = text if found.null_count == len(found) else pc.if_else(found.is_null(), text, None)
+    return pc.coalesce(found, _read_calendar(rest, None if unit else dates, last_year, timezone))
+
+
+def _read_calendar(
+    text: pa.ChunkedArray, dates: str | None, last_year: int | None, timezone: str | None
+) -> pa.ChunkedArray:
+    has_pattern = "%" in (dates or "")  # it may require the time zone name
+    bare = text if has_pattern else pc.replace_substring_regex(text, NAMED_UTC, r"\1")
     starts = range(0, max(1, len(text)), PIECE)
-    return pa.chunked_array(
-        [_read_moments(text.slice(start, PIECE), dates, last_year) for start in starts]
+    found = pa.chunked_array(
+        [_read_moments(bare.slice(start, PIECE), dates, last_year) for start in starts]
     )
+    if timezone is None:
+        return found
+    has_zone = _matches(text, f"^[0-9]{{4}}.*{ZONE_PATTERN}|{NAMED_UTC}")
+    if has_zone_in_pattern(dates or ""):
+        has_zone = pc.or_(has_zone, pc.invert(_matches(text, r"^[0-9]{4}[-0-9 T:.]*$")))
+    return pc.if_else(has_zone, found, to_utc(found, timezone))
 
 
 def _read_moments(text: pa.ChunkedArray, dates: str | None, last_year: int | None) -> pa.Array:
@@ -252,7 +255,7 @@ def _move_centuries(
 
 def _with_blanks(texts: "pd.Series[str]") -> "pd.Series[str]":
     """Normalize both `3/4/2024T10:00` and `3-4-2024 10:00` to `3 4 2024 10:00`."""
-    head = texts.str.replace(r"^(\w+)[./, -]+(\w+)[./, -]+(\w+)[T, ]*", r"\1 \2 \3 ", regex=True)
+    head = texts.str.replace(DATE_PARTS, r"\1 \2 \3 ", regex=True)
     return head.str.strip()
 
 

@@ -13,6 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_package.portable.time_text import LAST_SURE_YEAR
 from sluice_package.schema import ColumnType
 
 from sluice_components.errors import ContractError
@@ -25,14 +26,13 @@ from sluice_components.table.cells import (
     to_moments,
     to_plain_numbers,
 )
+from sluice_components.table.clocks import to_utc
 from sluice_components.table.format import NumberStyle, TableFormat
 from sluice_components.table.times import drop_far_times
 
 _TRUE, _FALSE = pa.array(sorted(TRUE)), pa.array(sorted(FALSE))
 _BOOLEAN_WORDS = "true/false, t/f, yes/no, y/n, 1/0 or 1.0/0.0"
 _IN_DOUBT = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}$")
-_LAST_SURE_YEAR = 2029
-"""Two-digit years from 30 to 68 mean 19xx in spreadsheets but 20xx in strptime."""
 _WIDE = pa.decimal128(38, 0)
 """A type that holds every 64-bit integer, and also larger ones."""
 _LEAST, _MOST = (pa.scalar(bound, _WIDE) for bound in (-(2**63), 2**63 - 1))
@@ -93,9 +93,9 @@ def convert_without_doubt(
     found = convert_column(column, wanted, where, written)
     if wanted is not ColumnType.TIMESTAMP or written.last_year is not None:
         return found
-    if not pc.any(pc.greater(pc.year(found.values), _LAST_SURE_YEAR)).as_py():
+    if not pc.any(pc.greater(pc.year(found.values), LAST_SURE_YEAR)).as_py():
         return found
-    earlier = written.model_copy(update={"last_year": _LAST_SURE_YEAR})
+    earlier = written.model_copy(update={"last_year": LAST_SURE_YEAR})
     differs = pc.not_equal(found.values, convert_column(column, wanted, where, earlier).values)
     if not pc.any(differs).as_py():
         return found
@@ -104,7 +104,7 @@ def convert_without_doubt(
     fault = f"{where} has two-digit years that could be in either century"
     remedy = (
         "use four-digit years, or set the latest possible year under the source, such as "
-        f"`last_year: {_LAST_SURE_YEAR}`"
+        f"`last_year: {LAST_SURE_YEAR}`"
     )
     raise ContractError(
         f"{fault} ({cell!r}: {year - 100} or {year}); {remedy}",
@@ -123,7 +123,9 @@ def _without_nan(column: pa.ChunkedArray) -> pa.ChunkedArray:
 def _values(column: pa.ChunkedArray, wanted: ColumnType, written: TableFormat) -> pa.ChunkedArray:
     direct = _DIRECT.get((_kind(column.type), wanted))
     if direct is not None:
-        return direct(column)
+        is_local = wanted is ColumnType.TIMESTAMP and not getattr(column.type, "tz", None)
+        zone = written.timezone if is_local else None
+        return to_utc(direct(column), zone) if zone else direct(column)
     return _FROM_TEXT[wanted](_without_blanks(to_text(column), wanted), written)
 
 
@@ -186,6 +188,11 @@ def find_deciding_key(cell: str, wanted: ColumnType) -> str:
         return (
             f'set `thousands: "{sign}"` under the source if that means {whole}, or `decimal: '
             f'"{sign}"` if it means {decimal:g}'
+        )
+    if wanted is ColumnType.TIMESTAMP and cell.removeprefix("-").isdigit():
+        return (
+            "set the date format under the source: `dates: unix-s`, `unix-ms`, `unix-us`, "
+            '`unix-ns`, or a pattern such as `"%y%m%d"`'
         )
     if wanted is ColumnType.TIMESTAMP and cell[:1].isdigit():
         return (
@@ -273,9 +280,10 @@ def _booleans(text: pa.ChunkedArray, _: TableFormat) -> pa.ChunkedArray:
 
 
 def _timestamps(text: pa.ChunkedArray, written: TableFormat) -> pa.ChunkedArray:
-    if isinstance(written, SettledFormat) or "%" in (written.dates or ""):
-        return to_moments(text, written.dates, written.last_year)
-    return to_moments(text, DateEvidence.count(text).order or written.dates, written.last_year)
+    dates = written.dates
+    if not (isinstance(written, SettledFormat) or written.has_fixed_dates):
+        dates = DateEvidence.count(text).order or dates
+    return to_moments(text, dates, written.last_year, written.timezone)
 
 
 def _chunked(array: pa.Array) -> pa.ChunkedArray:

@@ -14,6 +14,7 @@ from uuid import UUID
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_topics.metadata import TIMESTAMP
 
 from sluice_components.table.arrow_types import build_decimal_type, to_text
 from sluice_components.table.times import FarTime, is_time
@@ -110,6 +111,15 @@ def to_input(column: pa.ChunkedArray, declared: str) -> pa.ChunkedArray:
     if declared and pa.types.is_floating(column.type):
         return pc.if_else(pc.is_nan(column), None, column)
     return column
+
+
+def read_input(column: pa.ChunkedArray, field: pa.Field, timezone: str | None) -> pa.ChunkedArray:
+    """Apply `to_input`. If the source has a time zone, mark the times that are not local."""
+    cells = to_input(column, find_declared(field))
+    is_instant = getattr(column.type, "tz", None) or field.name == TIMESTAMP
+    if timezone and is_instant and pa.types.is_timestamp(cells.type):
+        return cells.cast(pa.timestamp(cells.type.unit, "UTC"))
+    return cells
 
 
 def _to_numbers(text: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -1,11 +1,15 @@
 """File format settings: the keys under a source in `sluice.yaml`."""
 
 import codecs
+import re
+from difflib import get_close_matches
 from enum import StrEnum
 from typing import Annotated, Final, Literal, Self
+from zoneinfo import ZoneInfo, available_timezones
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
 from sluice_base.errors import InvalidValueError
+from sluice_package.portable.time_text import UNIX_UNITS
 
 MISSING_WORDS: Final = ("", "NA", "N/A", "NaN", "nan", "NULL", "null")
 """The default missing-value markers, used unless a source specifies others."""
@@ -44,11 +48,29 @@ def _known_encoding(value: str) -> str:
 
 
 def _known_dates(value: str) -> str:
-    if value in {"day-first", "month-first"} or "%" in value:
+    is_pattern = "%" in value and not set(re.findall("%(.?)", value)) - set(
+        "aAbBcdfGHIjmMpSuUVwWxXyYzZ%"
+    )
+    if value in {"day-first", "month-first", *UNIX_UNITS} or is_pattern:
         return value
     raise InvalidValueError(
-        "must be day-first, month-first or a pattern such as '%d.%m.%Y'", code="InvalidDateFormat"
+        "must be day-first, month-first, unix-s, unix-ms, unix-us, unix-ns, or a pattern such as"
+        " '%d.%m.%Y'",
+        code="InvalidDateFormat",
     )
+
+
+def _known_zone(value: str) -> str:
+    try:
+        ZoneInfo(value)
+    except (KeyError, ValueError, OSError):
+        names = sorted(available_timezones())
+        near = [name for name in names if name.lower().endswith(value.lower().replace(" ", "_"))]
+        example = [*near, *get_close_matches(value, names, n=1, cutoff=0.8), "Asia/Tokyo"][0]
+        raise InvalidValueError(
+            f"is not a known time zone; use an IANA name, such as {example}", code="InvalidValue"
+        ) from None
+    return value
 
 
 class TableFormat(BaseModel):
@@ -75,7 +97,12 @@ class TableFormat(BaseModel):
     """Thousands separator. `.` reads 40.000 as 40000."""
     dates: Annotated[str, AfterValidator(_known_dates)] | None = None
     """Format of dates that do not start with the year: `day-first`, `month-first`, or a pattern
-    such as `%d.%m.%Y %H:%M`."""
+    such as `%d.%m.%Y %H:%M`. Unix times from 1980 to 2099 are detected. For others, use `unix-s`,
+    `unix-ms`, `unix-us` or `unix-ns`."""
+    timezone: Annotated[str, AfterValidator(_known_zone)] | None = Field(
+        default=None, exclude_if=lambda value: value is None
+    )
+    """Time zone of the times that state none, such as `Asia/Tokyo`. Defaults to UTC."""
     last_year: int | None = Field(default=None, ge=1800, le=2200)
     """Latest year that a two-digit year can mean. With 2030, `30` is 2030 and `31` is 1931."""
     missing: tuple[str, ...] = MISSING_WORDS
@@ -98,6 +125,11 @@ class TableFormat(BaseModel):
                 "decimal and thousands must be different characters", code="ConflictingFields"
             )
         return self
+
+    @property
+    def has_fixed_dates(self) -> bool:
+        """Whether `dates` is a pattern or a unit, which the cells of a column cannot override."""
+        return "%" in (self.dates or "") or self.dates in UNIX_UNITS
 
     @property
     def number_style(self) -> NumberStyle | None:

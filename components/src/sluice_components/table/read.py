@@ -18,7 +18,7 @@ from sluice_components.table.declared import (
     TEXT,
     declare_field,
     find_declared,
-    to_input,
+    read_input,
 )
 from sluice_components.table.delimited import iter_delimited, read_delimited
 from sluice_components.table.duplicates import refuse_duplicate
@@ -289,7 +289,9 @@ def clean_table(table: pa.Table, stated: TableFormat) -> pa.Table:
     """
     fields, columns = list[pa.Field](), list[pa.ChunkedArray]()
     for field, column in zip(table.schema, table.columns, strict=True):
-        cells = clean_text(to_input(simplify_type(column), find_declared(field)), stated.missing)
+        cells = clean_text(
+            read_input(simplify_type(column), field, stated.timezone), stated.missing
+        )
         is_text = pa.types.is_string(cells.type) and cells.null_count == column.null_count
         declared = INVALID_TEXT if find_declared(field) == INVALID_TEXT else TEXT if is_text else ""
         fields.append(declare_field(field.name, cells.type, declared))

@@ -31,12 +31,15 @@ class ColumnEvidence:
     def settle(self, stated: TableFormat) -> SettledFormat:
         """Return the format that the cells indicate, falling back to the specified one."""
         style = self.numbers.style or stated.number_style
-        has_pattern = "%" in (stated.dates or "")
+
         return SettledFormat.model_validate(
             {
                 "decimal": style and style.value,
-                "dates": stated.dates if has_pattern else self.dates.order or stated.dates,
+                "dates": stated.dates
+                if stated.has_fixed_dates
+                else self.dates.order or stated.dates,
                 "last_year": stated.last_year,
+                "timezone": stated.timezone,
                 "missing": stated.missing,
             }
         )
@@ -92,8 +95,10 @@ def _iter_texts(piece: pa.Table, names: Iterable[str]) -> Iterator[tuple[str, pa
 
 
 def _needs_evidence(text: pa.ChunkedArray, wanted: ColumnType, stated: TableFormat) -> bool:
+    if wanted is ColumnType.TIMESTAMP:
+        return bool(pc.any(pc.match_substring_regex(text, r"^[^0-9]*[0-9]{1,2}[./-]")).as_py())
     if wanted not in {ColumnType.INTEGER, ColumnType.FLOAT}:
-        return wanted is ColumnType.TIMESTAMP
+        return False
     is_point_plain = wanted is ColumnType.FLOAT and stated.number_style is not NumberStyle.COMMA
     signs = "," if is_point_plain else ".,"
     return any(pc.any(pc.match_substring(text, sign)).as_py() for sign in signs)

@@ -5,6 +5,7 @@ from itertools import islice
 from typing import Any, Final
 
 import pyarrow as pa
+from sluice_package.portable.fields import match_names
 
 from sluice_components.table.arrow_types import simplify_type
 from sluice_components.table.declared import declare_field, find_declared
@@ -65,8 +66,10 @@ def _build_tables(
         table = build_table(some, file.name, collector)
         seen.update(table.column_names)
         require_width(file.name, seen)
+        meant = {old: new for new, old in match_names(set(table.column_names), needed).items()}
         fields = [
-            field.with_name(_name_field(file, field.name, needed, seen)) for field in table.schema
+            field.with_name(_name_field(file, meant.get(field.name, field.name), needed, seen))
+            for field in table.schema
         ]
         table = pa.Table.from_arrays(table.columns, schema=pa.schema(fields))
         # Records without any field still count as rows.

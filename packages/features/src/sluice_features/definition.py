@@ -21,7 +21,7 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 ValueType: TypeAlias = Literal["integer", "float", "string", "boolean", "timestamp"]
 Value: TypeAlias = bool | int | float | str
@@ -89,6 +89,8 @@ class ViewSpec(_Definition):
     time: str | None = None
     """None makes the view a lookup table whose rows are always visible."""
     known_at: str | None = None
+    delay: int = Field(default=0, exclude_if=lambda delay: not delay)
+    """Added to every time of an event, before the other rules apply."""
     id: str | None = None
     inclusive: bool = False
     where: tuple[Condition, ...] = ()

@@ -11,7 +11,7 @@ from pydantic import BaseModel, ValidationError
 
 from sluice_package.contract import Contract
 from sluice_package.errors import DifferentContentError
-from sluice_package.layout import CARD, CODE, CONTRACT, LINEAGE, METRICS, PROFILE, VIEWS
+from sluice_package.layout import CARD, CODE, CONTRACT, LINEAGE, METRICS, PROFILE, SPELLINGS, VIEWS
 from sluice_package.manifest import Manifest, read_manifest
 from sluice_package.model_code import import_text, is_named_by_digest
 from sluice_package.profile import Profile
@@ -126,6 +126,11 @@ class ModelPackage:
     def request_contract(self) -> Contract:
         """The contract with the fields that clients must send as its inputs."""
         return build_request_contract(self.contract, self.views)
+
+    @cached_property
+    def spellings(self) -> dict[str, Any] | None:
+        """How the training source wrote its values, or None for an older package."""
+        return self._json(SPELLINGS) if SPELLINGS in self.manifest.files else None
 
     @cached_property
     def profile(self) -> Profile:

@@ -46,7 +46,7 @@ class Predictions(Outcomes):
             subject_column: A column with the person that each row is about, for `Client.erase`.
                 Defaults to the `subject` of the model's project.
             missing: The strings that mean a missing value, like `source.missing` in the project.
-                Defaults to those of training, such as `NA`, with a warning in a text column.
+                Defaults to those of training, such as `NA`.
             token: An API token or a JWT, if the deployment needs one. Defaults to `SLUICE_TOKEN`.
             timeout: The seconds to wait for each row, and in local mode for a model server that is
                 still starting.

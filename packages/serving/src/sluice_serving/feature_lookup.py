@@ -28,7 +28,7 @@ from sluice_serving.errors import (
     RejectedRequestError,
     RequestProblem,
 )
-from sluice_serving.lookup_fields import read_keys, read_times
+from sluice_serving.lookup_fields import LookupFields
 from sluice_serving.metrics import FeatureMetrics
 from sluice_serving.request_parser import Inputs
 from sluice_serving.served_features import ServedFeatures, ServedView, format_time
@@ -53,7 +53,7 @@ class FeatureLookup:
         Raises:
             RefusedPackageError: This server cannot read the views.
         """
-        self.views = views
+        self.views, self._fields = views, LookupFields(views, package.spellings)
         self.title = f"view{'s' * (len(views.views) > 1)} {', '.join(v.name for v in views.views)}"
         _require_store(settings, self.title)
         try:
@@ -95,8 +95,8 @@ class FeatureLookup:
             FeaturesUnavailableError: The store is unavailable, lacks a view or is out of date.
         """
         now = time.time_ns() // 1000
-        keys = read_keys(self.views.keys, tensors, sent)
-        stated = read_times(self.views.time, tensors, sent)
+        keys = self._fields.read_keys(tensors, sent)
+        stated = self._fields.read_times(tensors, sent)
         times = [now if one is None else one for one in stated]
         try:
             readings = self._store.read_many(self._specs, keys, times)

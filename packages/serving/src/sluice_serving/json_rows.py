@@ -1,7 +1,7 @@
 """Reads rows from plain JSON: records, and the request formats of MLflow and KServe V1.
 
 The format depends only on the body, never on a contract, so all revisions read a request the same
-way. A record has only scalar values. A column named `inputs` is therefore not an envelope.
+way. A column named `inputs` is not an envelope if its value is a scalar.
 gateway/fallback.lua in the operator counts rows by the same rules.
 """
 
@@ -9,16 +9,17 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from itertools import islice
+from itertools import chain, islice
 from operator import itemgetter
 from typing import Any, TypeAlias
 
 from sluice_package.portable.columns import Columns
+from sluice_package.portable.fields import ABSENT, fill_absent, find_column, find_value, match_names
 from sluice_package.portable.problems import MAX_PROBLEMS, format_names
 from sluice_package.portable.table_parser import NO_ROWS, TableParser
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem
-from sluice_serving.limits import check_rows
+from sluice_serving.limits import check_rows, check_values
 from sluice_serving.text import format_value
 
 MAX_INPUTS = 25_000
@@ -64,11 +65,23 @@ class RecordRows:
         return len(self.records)
 
     def read_column(self, name: str) -> list[Any]:
-        """Return the values of a field, with None where a row lacks it."""
-        return [record.get(name) for record in self.records]
+        """Return the values of a field, which may be nested, with None where a row lacks it."""
+        return fill_absent(self.find_values([name])[name])
+
+    def find_values(self, names: Collection[str]) -> dict[str, list[Any]]:
+        """Return the values of each field, with `ABSENT` where a row lacks it."""
+        return {
+            name: self._find_values(key)
+            for name, key in match_names(self.records[0], names).items()
+        }
+
+    def _find_values(self, name: str) -> list[Any]:
+        if "." not in name:
+            return [record.get(name, ABSENT) for record in self.records]
+        return [find_value(record, name) for record in self.records]
 
     def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
-        """Validate the columns `names`. An absent field may be misspelt, so it is not null."""
+        """Validate the columns `names`. An absent field may be misspelt, so it is rarely null."""
         records = self.records
         if (columns := table.parse_records(records)) is not None:
             return columns
@@ -78,15 +91,39 @@ class RecordRows:
             else:
                 values = {name: list(map(itemgetter(name), records)) for name in names}
         except KeyError:
-            complete = [name for name in names if all(name in record for record in records)]
-            values = {name: self.read_column(name) for name in complete}
-            return table.parse_known(values, self._find_name_problems(table, set(names)))
+            return self._parse_irregular(table, names)
         return table.parse_known(values, ())
 
-    def _find_name_problems(self, table: TableParser, names: set[str]) -> list[RequestProblem]:
-        row, record = next(one for one in enumerate(self.records) if not one[1].keys() >= names)
-        unknown = islice((name for name in record if name not in names), MAX_PROBLEMS)
-        problems = table.find_name_problems([*filter(record.__contains__, names), *unknown])
+    def _parse_irregular(self, table: TableParser, names: Sequence[str]) -> Columns:
+        values, row = dict[str, list[Any]](), len(self.records)
+        optional = table.find_optional(chain.from_iterable(self.records))
+        for name, key in match_names(self.records[0], names).items():
+            if name not in optional and (gap := self._find_gap(key)) is not None:
+                row = min(row, gap)
+            else:
+                check_values(len(self.records) * (len(values) + 1))
+                values[name] = fill_absent(self._find_values(key))
+        is_whole = len(values) == len(names)
+        return table.parse_known(
+            values, () if is_whole else self._find_name_problems(table, names, row)
+        )
+
+    def _find_gap(self, name: str) -> int | None:
+        return next(
+            (row for row, one in enumerate(self.records) if find_value(one, name) is ABSENT), None
+        )
+
+    def _find_name_problems(
+        self, table: TableParser, names: Sequence[str], row: int
+    ) -> list[RequestProblem]:
+        record, keys = self.records[row], match_names(self.records[0], names)
+        optional = table.find_optional(chain.from_iterable(self.records))
+        present = (
+            one for one in names if one in optional or find_value(record, keys[one]) is not ABSENT
+        )
+        used = {*keys.values(), *(name.partition(".")[0] for name in names)}
+        unknown = islice((name for name in record if name not in used), MAX_PROBLEMS)
+        problems = table.find_name_problems([*present, *unknown])
         if len(self.records) == 1:
             return problems
         return [replace(one, row=row) for one in problems]
@@ -104,14 +141,16 @@ class NamedColumns:
 
     def count_rows(self, names: Collection[str]) -> int:
         """Return the length of the longest of these columns, at least 1."""
-        return max([1, *(len(self.read_column(name)) for name in names)])
+        return max([1, *(len(self.columns.get(name, ())) for name in names)])
 
     def read_column(self, name: str) -> list[Any]:
         """Return the values of a field, or none if it is absent."""
-        return self.columns.get(name, [])
+        return fill_absent(find_column(self.columns, match_names(self.columns, [name])[name]) or ())
 
-    def parse(self, table: TableParser, _: Sequence[str]) -> Columns:
+    def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
         """Validate the columns of the contract."""
+        if not all(name in self.columns for name in names):  # the others may be filled in
+            check_values(max(map(len, self.columns.values())) * len(names))
         return table.parse(self.columns)
 
 

@@ -106,10 +106,10 @@ class ModelService:
         contract = package.contract
         lookup = FeatureLookup(package, package.views, settings) if package.views else None
         predictor = load_predictor(package, compiled=settings.compiled)
-        parser = RequestParser(contract, package.profile)
+        parser = RequestParser(contract, package.profile, package.spellings)
         example = find_working_example(package, parser, predictor)
         if lookup is not None:
-            parser = RequestParser(package.request_contract, package.profile)
+            parser = RequestParser(package.request_contract, package.profile, package.spellings)
             example = example and _replace_features_with_keys(package, example)
         target = build_target(predictor, contract, settings.deployment, settings.revision)
         tagger = SegmentTagger(settings, package)
@@ -135,6 +135,7 @@ class ModelService:
             subjects=SubjectFinder(
                 find_subject_column(package),
                 [column.name for column in package.request_contract.input.columns],
+                package.spellings,
             ),
             recorder=recorder,
             traffic=traffic,

@@ -1,11 +1,12 @@
 """Converts the tensors or rows of a request to a table, or reports all of its problems."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from sluice_package.contract import Contract
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.portable.columns import Columns
+from sluice_package.portable.fields import match_names
 from sluice_package.portable.problems import InvalidInputError
 from sluice_package.portable.table_parser import NO_ROWS, TableParser
 from sluice_package.profile import Profile
@@ -14,7 +15,8 @@ from sluice_package.schema import ColumnType
 from sluice_serving.column_parser import InvalidValueError
 from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.json_rows import JsonRows
-from sluice_serving.plain_tensors import PlainTensors
+from sluice_serving.limits import check_values
+from sluice_serving.plain_tensors import PlainTensor, PlainTensors
 from sluice_serving.text import format_value
 
 if TYPE_CHECKING:
@@ -29,6 +31,9 @@ _DATATYPES = {
     ColumnType.BOOLEAN: ("BOOL", *_INTEGERS, *_FLOATS),
     ColumnType.TIMESTAMP: ("BYTES",),
 }
+
+
+_ANY_DATATYPE = ("BYTES", "BOOL", *_INTEGERS, *_FLOATS)
 
 
 class Tensor(Protocol):
@@ -47,13 +52,22 @@ Inputs: TypeAlias = Tensors | JsonRows
 class RequestParser:
     """Parses requests for one contract. `TableParser` validates the values."""
 
-    def __init__(self, contract: Contract, profile: Profile | None = None) -> None:
-        """Create a parser. `profile` provides the string values seen in training."""
+    def __init__(
+        self,
+        contract: Contract,
+        profile: Profile | None = None,
+        spellings: Mapping[str, Any] | None = None,
+    ) -> None:
+        """Create a parser. The profile and spellings describe the values seen in training."""
         columns = contract.input.columns
         learned = {} if profile is None else find_learned_texts(contract, profile)
-        self._table = TableParser([column.model_dump() for column in columns], learned)
+        self._table = TableParser([column.model_dump() for column in columns], learned, spellings)
+        self.spellings = spellings
         self._types = {column.name: column.type for column in columns}
-        self._datatypes = {column.name: _DATATYPES[column.type] for column in columns}
+        self._datatypes = {
+            column.name: _ANY_DATATYPE if spellings else _DATATYPES[column.type]
+            for column in columns
+        }
         self._names = list(self._types)
         self._fitting = {(name, one) for name, some in self._datatypes.items() for one in some}
 
@@ -110,7 +124,14 @@ class RequestParser:
     ) -> dict[str, list[Any]]:
         given: dict[str, Tensor] = {tensor.name: tensor for tensor in tensors}
         if len(given) != len(tensors) or not given.keys() >= self._types.keys():
-            problems += self._table.find_name_problems([tensor.name for tensor in tensors])
+            meant = {sent: name for name, sent in match_names(given, self._names).items()}
+            names = [meant.get(tensor.name, tensor.name) for tensor in tensors]
+            given = dict(zip(names, tensors, strict=True))
+            omitted = self._table.find_optional(given) - given.keys() if given else set()
+            problems += self._table.find_name_problems([*names, *omitted])
+            rows = self.count_rows(tensors)
+            check_values(rows * len(omitted))
+            given |= {name: PlainTensor(name, [rows], "BYTES", [None] * rows) for name in omitted}
         values = {}
         for name, datatypes in self._datatypes.items():
             if (tensor := given.get(name)) is None:
@@ -122,7 +143,7 @@ class RequestParser:
                 values[name] = data
                 continue
             try:
-                values[name] = _extract_values(tensor, self._types[name])
+                values[name] = _extract_values(tensor, self._types[name], datatypes)
             except InvalidValueError as error:
                 problems.append(error.to_problem(name))
         return values
@@ -139,6 +160,7 @@ def read_extra_input(tensors: Inputs, name: str) -> Sequence[Any]:
     """Return the values of an input that the model does not use; none if it is malformed."""
     if isinstance(tensors, JsonRows):
         return tensors.read_column(name)
+    name = match_names([tensor.name for tensor in tensors], [name])[name]
     data = next((tensor.data for tensor in tensors if tensor.name == name), None)
     values = getattr(data, "root", data)
     if not isinstance(values, list):
@@ -148,10 +170,10 @@ def read_extra_input(tensors: Inputs, name: str) -> Sequence[Any]:
     return values
 
 
-def _extract_values(tensor: Tensor, kind: ColumnType) -> list[Any]:
+def _extract_values(tensor: Tensor, kind: ColumnType, allowed: Sequence[str]) -> list[Any]:
     """Validate a tensor's datatype and shape, and return one value per row."""
     datatype = str(getattr(tensor.datatype, "value", tensor.datatype))
-    if datatype not in _DATATYPES[kind]:
+    if datatype not in allowed:
         wanted = _DATATYPES[kind][0]
         raise InvalidValueError(
             f"datatype {format_value(datatype)} does not match the column type {kind}; send"

@@ -1,11 +1,13 @@
 """Finds the person that each row of a request is about, so that the row can be erased."""
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.records import canonical_text
+from sluice_package.portable.fields import ABSENT
+from sluice_package.portable.spelling import find_spelling
 from sluice_package.subjects import SubjectColumn, spell_subject
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem
@@ -20,10 +22,15 @@ Digests = list[str | None]
 class SubjectFinder:
     """Uses both the subject that a request names and the column in the project's `subject`."""
 
-    def __init__(self, default: SubjectColumn | None, inputs: Sequence[str]) -> None:
+    def __init__(
+        self,
+        default: SubjectColumn | None,
+        inputs: Sequence[str],
+        spellings: Mapping[str, Any] | None = None,
+    ) -> None:
         """`inputs` are the names of the contract's columns, for rows that have no names."""
         self.default, self._inputs = default, inputs
-        self._has_warned = False
+        self._spellings, self._has_warned = spellings, False
 
     def find(self, identity: RequestIdentity, tensors: Inputs, rows: int) -> Digests | None:
         """Return the `row_subject` of each row, or None if the request has no subjects.
@@ -64,10 +71,14 @@ class SubjectFinder:
         if isinstance(tensors, UnnamedColumns) and name in self._inputs:
             values = tensors.columns[self._inputs.index(name)]
         if len(values) != rows or (
-            isinstance(tensors, RecordRows) and all(name not in one for one in tensors.records)
+            isinstance(tensors, RecordRows)
+            and values[0] is None
+            and all(one is ABSENT for one in tensors.find_values([name])[name])
         ):
             return None
         is_integer = self.default == SubjectColumn(name, is_integer=True)
+        if (spelling := find_spelling(self._spellings, name)) and spelling.width:
+            values = spelling.read_all(values, "string")
         return [_digest(one, is_integer=is_integer) for one in values]
 
 

@@ -1,6 +1,7 @@
 """The life cycle of a model in a server: loading, serving, health and unloading."""
 
 import asyncio
+import json
 import logging
 import os
 import signal
@@ -159,6 +160,7 @@ class ServedModel:
             refused=self.refused,
             engine=service.predictor.engine,
             engine_reason=service.predictor.engine_reason,
+            spellings=json.dumps(service.parser.spellings) if service.parser.spellings else "",
             subject_column=subject.name if subject else "",
             **(describe_lookup(lookup.columns, lookup.views.time) if lookup else {}),
         )

@@ -116,11 +116,11 @@ def test_the_file_format_is_written_to_the_source_section(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_contract_has_limits_categories_and_a_missing_value_allowance(tmp_path):
+def test_the_contract_allows_large_values_new_categories_and_more_missing_values(tmp_path):
     columns = {column.name: column for column in draft(tmp_path, PATIENTS, "back")[0].columns}
 
-    assert (columns["weight, kg"].minimum, columns["weight, kg"].maximum) == (0, 200)
-    assert columns["ward"].categories == ("A", "B", "C")
+    assert (columns["weight, kg"].minimum, columns["weight, kg"].maximum) == (0, None)
+    assert columns["ward"].categories is None
     assert columns["smokes?"].nullable
     assert 0.33 < columns["smokes?"].max_missing < 1
 
@@ -534,13 +534,11 @@ def test_unseen_months_and_weekdays_are_allowed(tmp_path, seen):
     assert draft(tmp_path, rows, "back")[0].columns[0].categories is None
 
 
-@pytest.mark.parametrize(("total", "listed"), [(2_000, ("big", "small")), (8_000, None)])
-def test_more_rows_of_a_very_rare_category_do_not_complete_the_list(tmp_path, total, listed):
-    rows = [
-        {"airline": "small" if row < 6 else "big", "back": "ny"[row % 2]} for row in range(total)
-    ]
+def test_a_complete_set_of_weekdays_is_listed(tmp_path):
+    days = "Fri", "Mon", "Sat", "Sun", "Thu", "Tue", "Wed"
+    rows = [{"when": days[place % 7], "back": row["back"]} for place, row in enumerate(PATIENTS)]
 
-    assert draft(tmp_path, rows, "back")[0].columns[0].categories == listed
+    assert draft(tmp_path, rows, "back")[0].columns[0].categories == days
 
 
 @pytest.mark.parametrize("unit", [1, 1e-5])

@@ -8,7 +8,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 from sluice_components.draft.infer import infer_project
-from sluice_components.errors import ContractError, JoinError
+from sluice_components.errors import ContractError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table
 from sluice_components.ingest.views.history import compute_features
 from sluice_components.project.load import load_project
@@ -64,11 +64,11 @@ def make_tables():
 TABLES = {name: pd.DataFrame(rows) for name, rows in make_tables().items()}
 
 
-def draft(folder, tables, target="returned"):
+def draft(folder, tables, target="returned", known=()):
     for name, table in tables.items():
         table.to_csv(folder / f"shop_{name}.csv", index=False)
     main, *others = (Source(path=f"shop_{name}.csv") for name in tables)
-    found = infer_project("shop", main, folder, target, others=others)
+    found = infer_project("shop", main, folder, target, others=others, known=known)
     (folder / "sluice.yaml").write_text(found.text)
     return load_project(folder / "sluice.yaml"), found.findings
 
@@ -76,7 +76,8 @@ def draft(folder, tables, target="returned"):
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory):
     folder = tmp_path_factory.mktemp("shop")
-    return *draft(folder, TABLES), folder
+    known = "customers", "payments.status", "regions", "items", "shipping"
+    return *draft(folder, TABLES, known=known), folder
 
 
 @pytest.mark.slow
@@ -114,10 +115,10 @@ def test_earlier_outcomes_are_not_proposed(shop):
     assert not [name for name in shop[0].features.names if "returned" in name]
 
 
-def test_findings_name_the_tables_that_are_unused_or_may_leak(shop):
+def test_findings_name_the_tables_that_are_unused_or_not_in_the_store(shop):
     _, findings, _ = shop
     assert [line for line in findings if line.startswith("shop_recipes.csv: no column")]
-    assert [line for line in findings if line.startswith("shop_items.csv") and "leak" in line]
+    assert [line for line in findings if line.startswith("shop_items.csv") and "next fill" in line]
 
 
 def test_the_target_can_be_in_another_table(tmp_path):
@@ -130,7 +131,7 @@ def test_the_target_can_be_in_another_table(tmp_path):
 def test_a_copy_of_the_target_in_another_table_is_left_out(tmp_path):
     orders = TABLES["orders"]
     refunds = TABLES["shipping"].assign(refund=orders.returned.map({"yes": 1.5, "no": 0.0}))
-    project, findings = draft(tmp_path, {"orders": orders, "refunds": refunds})
+    project, findings = draft(tmp_path, {"orders": orders, "refunds": refunds}, known=["refunds"])
     assert project.joins[0].names == ("weight",)
     assert [line for line in findings if line.startswith("refund:") and "leakage" in line]
 
@@ -207,7 +208,7 @@ def test_names_that_differ_only_in_case_give_a_valid_project(tmp_path):
 @pytest.mark.parametrize(
     ("times", "finding"),
     [
-        (PAYMENTS.paid_at.dt.date, "paid_at has no time of day"),
+        (PAYMENTS.paid_at.dt.date, "paid_at shows only the day"),
         (PAYMENTS.paid_at.dt.tz_localize("UTC"), "paid_at has a time zone, unlike ordered_at"),
         (PAYMENTS.paid_at + timedelta(days=366), "paid_at is from 2025-01-"),
     ],
@@ -222,3 +223,56 @@ def test_a_few_duplicate_keys_are_reported(tmp_path):
     customers = TABLES["customers"].iloc[[0, *range(100)]]
     _, findings = draft(tmp_path, {"orders": ORDERS, "customers": customers})
     assert [line for line in findings if "values of id occur more than once" in line]
+
+
+@pytest.mark.slow
+def test_only_fixed_attributes_of_a_table_without_history_are_used(tmp_path):
+    project, findings = draft(
+        tmp_path, {name: TABLES[name] for name in ("orders", "customers", "items")}
+    )
+
+    assert [view.latest for view in project.views] == [("age", "region_id")]
+    assert [
+        line.partition("--assume-known ")[2].split()[0] for line in findings if "left out" in line
+    ] == ["customers", "items"]
+
+
+def test_a_misspelt_name_is_not_assumed_to_be_known(tmp_path):
+    with pytest.raises(SourceError, match="did you mean 'payments'"):
+        draft(tmp_path, {"orders": ORDERS, "payments": PAYMENTS}, known=["payment"])
+
+
+def test_children_that_are_written_with_their_row_are_left_out(tmp_path):
+    items = TABLES["items"].head(200)
+    items = items.assign(added_at=items.order_id.map(ORDERS.ordered_at) - timedelta(minutes=2))
+
+    project, findings = draft(tmp_path, {"orders": ORDERS, "items": items})
+
+    assert not project.views
+    assert [line for line in findings if "too new to be in the online store" in line]
+
+
+@pytest.mark.slow
+def test_ids_and_raw_times_are_not_summarized(tmp_path):
+    numbers = PAYMENTS.index * 7919
+    payments = PAYMENTS.assign(account_to=numbers, konto=numbers + 10**7, t=numbers + 1_600_000_000)
+
+    _, view, _ = draft_payments(tmp_path, payments)
+
+    assert {*view.latest, *(one.column for one in view.aggregates)} == {"amount", None}
+
+
+@pytest.mark.slow
+def test_a_table_is_not_linked_by_an_attribute_that_it_merely_shares(tmp_path):
+    people = pd.DataFrame({"person_id": range(200), "region_id": [0, 1, 2, 3, 4] * 40})
+    members = people[["person_id"]].assign(customer_id=people.index // 2)
+    tables = {
+        "orders": ORDERS,
+        "customers": TABLES["customers"],
+        "members": members,
+        "people": people,
+    }
+
+    _, findings = draft(tmp_path, tables)
+
+    assert [line for line in findings if "linked through shop_members.csv" in line]

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
+from sluice_package.portable.fields import match_names
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX, OutputRule
 from sluice_package.portable.problems import InvalidInputError, RequestProblem, format_value
 from sluice_package.portable.session import CompiledModel, SessionError
@@ -46,7 +47,7 @@ class Model:
         self._interval = description["contract"].get("interval")
         self._classes: list[str] = description["contract"]["classes"]
         self._rule = OutputRule.from_contract(description["contract"])
-        self._parser = TableParser(self.columns, description["learned"])
+        self._parser = TableParser(self.columns, description["learned"], description["spellings"])
         self._model = CompiledModel(files[ONNX_FILE], description["compiled"])
         self._model.check()
 
@@ -70,8 +71,10 @@ class Model:
                 "expected a dict that maps input names to lists, but got a "
                 f"{type(columns).__name__}"
             )
+        used = set(match_names(list(map(str, columns.keys())), self._names).values())
+        used |= {name[:dot] for name in used for dot, letter in enumerate(name) if letter == "."}
         values = {
-            str(name): _list_values(name, given) if name in self._names else []
+            str(name): _list_values(name, given) if name in used else []
             for name, given in columns.items()
         }
         found = self._model.predict_outputs(self._parser.parse(values), self._rule, self._classes)

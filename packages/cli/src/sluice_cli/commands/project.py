@@ -65,6 +65,16 @@ def init(
             show_default="inferred from the table",
         ),
     ] = None,
+    known: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--assume-known",
+            metavar="NAME",
+            help="use a table, TABLE.COLUMN or column that could leak the outcome, because it is"
+            " known at prediction time; may be repeated",
+            show_default=False,
+        ),
+    ] = None,
     ci: Annotated[
         Provider | None,
         typer.Option(
@@ -82,6 +92,8 @@ def init(
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
         )
+    if known and not tables:
+        raise typer.BadParameter("--assume-known requires a table; specify it with --from")
     from sluice.services.ci.workflow import plan_workflow, read_project_name
 
     from sluice_cli.output import print_text
@@ -92,7 +104,9 @@ def init(
         raise typer.BadParameter("specify a name for the model, as in `sluice init churn`")
     workflow = plan_workflow(ci, name, file) if ci else None  # fails before anything is written
     if tables:
-        _write_draft(name, file, _parse_source(tables, query, source), target, tables[1:])
+        _write_draft(
+            name, file, _parse_source(tables, query, source), target, tables[1:], known=known or []
+        )
     elif not has_project:
         _write_template(name, file)
     if workflow:
@@ -109,13 +123,19 @@ def _parse_source(tables: list[str], query: str | None, pairs: list[str] | None)
 
 
 def _write_draft(
-    name: str, file: Path, source: dict[str, str], target: str | None, others: list[str]
+    name: str,
+    file: Path,
+    source: dict[str, str],
+    target: str | None,
+    others: list[str],
+    *,
+    known: list[str],
 ) -> None:
     from sluice.services.project import write_draft
 
     from sluice_cli.output import console
 
-    for finding in write_draft(name, file, source, target, others):
+    for finding in write_draft(name, file, source, target, others, known=known):
         console.print(finding, markup=False, soft_wrap=True)
     console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
 

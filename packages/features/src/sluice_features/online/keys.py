@@ -1,5 +1,6 @@
 """Converts entity keys to the fields under which their values are stored."""
 
+import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from numbers import Integral, Real
@@ -57,7 +58,7 @@ def encode_part(kind: ValueType, value: Any) -> bytes:
 def parse_part(kind: ValueType, text: str) -> Any:
     """Return the value that a text from the command line stands for, or None if it is invalid."""
     try:
-        return _PARSERS[kind](text)
+        return _PARSERS[kind](text.strip())
     except (ValueError, KeyError):
         return None
 
@@ -105,7 +106,7 @@ _ENCODERS: dict[ValueType, Callable[[Any], bytes]] = {
 }
 _PARSERS: dict[ValueType, Callable[[str], Any]] = {
     "string": str,
-    "integer": int,
+    "integer": lambda text: int(re.sub(r"(?<=[0-9])\.0{1,2}$", "", text)),
     "boolean": lambda text: {"true": True, "false": False}[text.lower()],
     "timestamp": lambda text: to_microseconds(datetime.fromisoformat(text)),
 }

@@ -51,10 +51,10 @@ def build_events(spec: ViewSpec, table: str) -> exp.Select:
     `happened` and `known` are the event's times in microseconds, and `match0`, `match1` and so on
     are true if it meets the conditions of that aggregate.
     """
-    happened = to_microseconds(spec.time) if spec.time else exp.Literal.number(0)
+    happened = _read_time(spec, spec.time) if spec.time else exp.Literal.number(0)
     known = happened.copy()
     if spec.known_at:
-        arrived = to_microseconds(spec.known_at)
+        arrived = _read_time(spec, spec.known_at)
         known = exp.case().when(exp.GT(this=arrived, expression=known), arrived).else_(known)
     required = [*(key.column for key in spec.keys), *filter(None, (spec.time, spec.known_at))]
     present = [Condition(column=name, operator="present") for name in required]
@@ -100,6 +100,11 @@ def select_duplicate_key(spec: ViewSpec, table: str) -> exp.Select:
         f"SELECT {keys}, COUNT(*) AS copies GROUP BY {keys} HAVING COUNT(*) > 1 "
         f"ORDER BY {keys} LIMIT 1"
     ).from_(build_events(spec, table).subquery("events"))
+
+
+def _read_time(spec: ViewSpec, column: str) -> exp.Expr:
+    time = to_microseconds(column)
+    return exp.Add(this=time, expression=exp.Literal.number(spec.delay)) if spec.delay else time
 
 
 def _build_filter(conditions: Iterable[Condition]) -> exp.Expr:

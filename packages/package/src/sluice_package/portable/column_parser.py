@@ -15,6 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .problems import RequestProblem, format_names, format_row, format_value
+from .spelling import Categories, Spelling
+from .time_text import UNIX_UNITS
 from .times import parse_time
 
 Array: TypeAlias = NDArray[Any]
@@ -55,7 +57,9 @@ class ColumnRule:
         return cls(**{one.name: column[one.name] for one in fields(cls) if one.name in column})
 
 
-def parser_for(column: ColumnRule, learned: Collection[str] = ()) -> Parser:
+def parser_for(
+    column: ColumnRule, learned: Collection[str] = (), spelling: Spelling | None = None
+) -> Parser:
     """Return a function that converts values to an array or raises InvalidValueError.
 
     Numbers become int64 or float64, booleans bool or float64, strings object, and timestamps
@@ -64,11 +68,26 @@ def parser_for(column: ColumnRule, learned: Collection[str] = ()) -> Parser:
     Args:
         column: The constraints on the values.
         learned: The strings seen in training, if known.
+        spelling: How the training source wrote the values. Without it, they must be plain.
     """
     if column.type == "string":
         known = learned if column.categories is None else column.categories
-        return _build_text_parser(column, frozenset(known))
-    return partial(_PARSERS[column.type], column)
+        return _build_text_parser(column, frozenset(known), spelling)
+    parse = partial(_PARSERS[column.type], column)
+    if spelling is None:
+        return parse
+    is_local = column.type == "timestamp" and (spelling.timezone or spelling.dates in UNIX_UNITS)
+    # A marker such as 9999-12-31 is a valid time, so it must be recognized first.
+    is_marked = column.type == "timestamp" and any(one[:1].isdigit() for one in spelling.missing)
+    may_be_plain = not (is_local or is_marked or spelling.sentinels)
+
+    def read(values: list[Any]) -> Array:
+        if may_be_plain and (column.type == "timestamp" or type(values[0]) is not str):
+            with suppress(InvalidValueError):
+                return parse(values)
+        return parse(spelling.read_all(values, column.type))
+
+    return read
 
 
 def _parse_integers(column: ColumnRule, values: list[Any]) -> Array:
@@ -108,13 +127,18 @@ def _pack_floats(values: list[Any]) -> Array | None:
     return numbers if np.isfinite(numbers).all() else None
 
 
-def _build_text_parser(column: ColumnRule, known: frozenset[str]) -> Parser:
+def _build_text_parser(
+    column: ColumnRule, known: frozenset[str], spelling: Spelling | None
+) -> Parser:
+    written = spelling and Categories(known, spelling, nullable=column.nullable)
     categories = None if column.categories is None else frozenset(column.categories)
     shared = {text: text for text in known}  # interning strings speeds up all later steps
 
     def read(values: list[Any]) -> Array:
         with suppress(KeyError, TypeError):
             return np.fromiter(map(shared.__getitem__, values), object, len(values))
+        if written:
+            values = list(map(written.read, map(_decode_text, values)))
         texts = _decode_texts(values, "is not a UTF-8 string", code="NotAString")
         if known and not known.issuperset(texts):
             texts = [_strip_unknown(text, known) for text in texts]

@@ -12,6 +12,7 @@ import numpy as np
 
 from .column_parser import MAX_FLOAT, NUMBERS, Array, ColumnRule, InvalidValueError, parser_for
 from .columns import Columns, MatrixColumns, MatrixLayout
+from .fields import fill_absent, find_column, fold_name, match_names
 from .problems import (
     MAX_PROBLEMS,
     MAX_VALUE_LENGTH,
@@ -19,6 +20,7 @@ from .problems import (
     RequestProblem,
     format_names,
 )
+from .spelling import find_spelling
 
 MAX_BLOCK_ROWS = 256
 """Up to this many rows, the overhead of a numpy call exceeds the cost of processing the values."""
@@ -40,12 +42,30 @@ class TableParser:
         self,
         columns: Iterable[Mapping[str, Any]],
         learned: Mapping[str, Collection[str]] | None = None,
+        spellings: Mapping[str, Any] | None = None,
     ) -> None:
-        """Take `columns` as in `sluice/schema.json`, and the training strings by column name."""
+        """Create a parser.
+
+        Args:
+            columns: The inputs, as in `sluice/schema.json`.
+            learned: The strings seen in training, by column.
+            spellings: The content of `sluice/spellings.json`, if the package has it.
+        """
         rules = [ColumnRule.from_dict(column) for column in columns]
         texts = learned or {}
-        self._parsers = {one.name: parser_for(one, texts.get(one.name, ())) for one in rules}
-        numbers = [one for one in rules if one.type in {"float", "integer"}]
+        written = {one.name: find_spelling(spellings, one.name) for one in rules}
+        self.has_spellings = bool(spellings)
+        self._parsers = {
+            one.name: parser_for(one, texts.get(one.name, ()), written[one.name]) for one in rules
+        }
+        self._optional = {
+            r.name for r in rules if r.nullable and (s := written[r.name]) and s.omitted
+        }
+
+        marked = {name for name, one in written.items() if one and one.sentinels}
+        numbers = [
+            one for one in rules if one.type in {"float", "integer"} and one.name not in marked
+        ]
         int64 = [one.name for one in numbers if one.type == "integer" and not one.nullable]
         self._numbers = _NumberBlock(numbers)
         self._layout = MatrixLayout(list(self._parsers), [one.name for one in numbers], int64)
@@ -56,6 +76,8 @@ class TableParser:
         Raises:
             InvalidInputError: The values are invalid. The error lists every problem.
         """
+        if not values.keys() >= self._parsers.keys():
+            values = self.complete(values)
         known = {name: values[name] for name in self._parsers if name in values}
         problems = self.find_name_problems(list(values)) if len(known) < len(self._parsers) else []
         problems += [
@@ -64,6 +86,28 @@ class TableParser:
             if not known[name]
         ]
         return self.parse_known({name: rows for name, rows in known.items() if rows}, problems)
+
+    def complete(self, values: Values) -> Values:
+        """Add the inputs that are nested, have an untrimmed name, or may be omitted."""
+        given = match_names(values, self._parsers)
+        found = {name: find_column(values, key) for name, key in given.items()}
+        rows = max((len(one) for one in found.values() if one), default=0)
+        optional, added = self.find_optional(values), {}
+        for name, one in found.items():
+            if name in optional and rows:
+                added[name] = fill_absent(one) if one else [None] * rows
+            elif one and object not in set(map(type, one)):
+                added[name] = one
+        return {**values, **added}
+
+    def find_optional(self, given: Iterable[str]) -> set[str]:
+        """Return the inputs that may be omitted, unless a given name looks like a misspelling."""
+        unknown = (
+            {fold_name(name) for name in given if name not in self._parsers}
+            if self._optional
+            else ()
+        )
+        return {name for name in self._optional if fold_name(name) not in unknown}
 
     def parse_known(self, values: Values, found: Sequence[RequestProblem]) -> Columns:
         """Parse columns already in contract order. `found` explains any absent columns.

@@ -42,3 +42,9 @@ def parse_time(text: str | None) -> np.datetime64:
         return _NOT_A_TIME
     ahead = (hours * _MINUTES_PER_HOUR + minutes) * (-1 if part["sign"] == "-" else 1)
     return local - np.timedelta64(ahead, "m") if ahead else local
+
+
+def has_zone(text: str) -> bool:
+    """Return whether an ISO 8601 timestamp states its offset from UTC."""
+    match = _TIME.fullmatch(text)
+    return bool(match and (match["sign"] or "Z" in text))

@@ -63,7 +63,13 @@ _SYMBOLS: Final = frozenset({"separator", "decimal", "thousands", "dates", "shee
 
 
 def write_draft(
-    name: str, file: Path, source: Mapping[str, str], target: str | None, others: Sequence[str] = ()
+    name: str,
+    file: Path,
+    source: Mapping[str, str],
+    target: str | None,
+    others: Sequence[str] = (),
+    *,
+    known: Sequence[str] = (),
 ) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
@@ -75,6 +81,7 @@ def write_draft(
         target: The column to predict, or None to guess it.
         others: The paths of further tables, which are read with the same keys. A version number
             applies only to the first table, because each table counts its own versions.
+        known: The tables and columns that are known at prediction time.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -93,7 +100,7 @@ def write_draft(
         shared = {key: text for key, text in shared.items() if key not in _OF_ONE_TOPIC}
     paths = (path for path in dict.fromkeys(others) if path != source["path"])
     linked = [parse_source({**shared, "path": path}, file.parent) for path in paths]
-    draft = infer_project(name, main, file.parent, target, others=linked)
+    draft = infer_project(name, main, file.parent, target, others=linked, known=known)
     text = draft.text
     if main.avro_schema and is_schema_file(path := source["avro_schema"]):
         stated = write_value(os.path.relpath(path, file.parent))

@@ -1,5 +1,6 @@
 """Reads and erases the features of one entity. Only the store is needed."""
 
+import json
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
@@ -9,6 +10,8 @@ from sluice_features.definition import ViewSpec
 from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.keys import parse_part, to_datetime
 from sluice_features.online.writer import read_clock
+from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_package.portable.spelling import Spelling
 
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.features.arguments import parse_moment
@@ -69,6 +72,9 @@ def forget_entity(target: Target, url: str, name: str, value: Any) -> dict[str, 
         kinds = {kind for status in stored if (kind := status.find_key_type(name))}
         if not kinds:
             raise _build_key_error(name, stored)
+        if len(kinds) == 1:
+            spec = next(status.spec for status in stored if status.find_key_type(name))
+            text = _read_key(spec, min(kinds), value)
         if all(parse_part(kind, text) is None for kind in kinds):
             raise _build_type_error(name, min(kinds))
         counts = store.forget(name, text)
@@ -86,7 +92,9 @@ def allow_entity(target: Target, url: str, name: str, value: Any) -> None:
         NotFoundError: The entity was not erased.
     """
     with open_target_store(target, url) as store:
-        if not store.allow(name, _to_text(value)):
+        kinds = ((one.spec, one.find_key_type(name)) for one in store.list_views())
+        texts = {_to_text(value), *(_read_key(spec, kind, value) for spec, kind in kinds if kind)}
+        if not [text for text in texts if store.allow(name, text)]:
             raise NotFoundError(
                 f"this {name} was not erased from {store.address}",
                 hint="use the same key name and value as for the erasure",
@@ -110,7 +118,7 @@ def _match_key(spec: ViewSpec, given: Mapping[str, Any]) -> dict[str, list[Any]]
         name, kind = key.name if key.name in given else key.column, spec.types[key.column]
         if name not in given:
             return None
-        if (value := parse_part(kind, _to_text(given[name]))) is None:
+        if (value := parse_part(kind, _read_key(spec, kind, given[name]))) is None:
             raise _build_type_error(name, kind)
         columns[key.name] = [value]
     return columns
@@ -142,6 +150,16 @@ def _erase_logged_rows(target: Target, values: Iterable[Any]) -> None:
         with SqliteLedger(file) as ledger:
             for value in (one for one in values if one is not None):
                 ledger.erase_served(str(value))
+
+
+def _read_key(spec: ViewSpec, kind: str, value: Any) -> str:
+    """Return a key in plain notation. As in a request, it can be spelled like its source."""
+    stated = json.loads(spec.source or "{}") if kind == "timestamp" else {}
+    spelling = Spelling(
+        true=TRUE, false=FALSE, dates=stated.get("dates"), timezone=stated.get("timezone")
+    )
+    found = spelling.read(text := _to_text(value), kind)
+    return text if found is None else _to_text(found)
 
 
 def _to_text(value: Any) -> str:

@@ -31,6 +31,7 @@ from sluice.errors import InvalidInputError
 from sluice.services.predict.local import open_locations, resolve_model
 from sluice.services.predict.settings import ModelSettings
 from sluice.services.tables.frame_file import to_pandas, write_temporarily
+from sluice.services.tables.frames import expose_inputs
 
 _POSITION = "__sluice_position__"
 """An added column, so that a table whose inputs are all missing does not count as empty."""
@@ -90,6 +91,9 @@ class LoadedModel:
                 hint="omit `probabilities`",
                 code="NoProbabilities",
             )
+        frame = expose_inputs(
+            frame, [one.name for one in self.package.request_contract.input.columns]
+        )
         with write_temporarily(frame.assign(**{_POSITION: range(len(frame))})) as file:
             try:
                 table, warnings = self._predict_file(file)

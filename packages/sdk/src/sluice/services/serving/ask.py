@@ -4,7 +4,7 @@ import json
 import os
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
@@ -24,10 +24,12 @@ from sluice_components.project.source import Source
 from sluice_components.table.convert import find_deciding_key
 from sluice_components.table.format import TableFormat
 from sluice_components.table.origin import read_origin
+from sluice_components.table.spellings import to_settings
 from sluice_kube.errors import ExternalError, SluiceError
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES, build_example_inputs
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
+from sluice_package.portable.spelling import Spelling, find_spelling
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice import errors
@@ -136,11 +138,7 @@ def ask_model(question: Question, show_curl: Callable[[str], None] | None = None
     for answer in (one.answer for one in results if one.answer):
         for problem in find_problems(name, answer, probabilities=question.probabilities):
             warn_once(problem)
-        if views := answer.parameters.get("features_ahead"):
-            warn_once(
-                f"{views}: the online store has only current values, which are newer than the time"
-                " of some rows; to use the values of each row's time, run `sluice predict`"
-            )
+
     return results
 
 
@@ -227,22 +225,26 @@ def _parse_typed_inputs(texts: Mapping[str, str], known: ModelMetadata) -> list[
             hint=f"use one of {', '.join(datatypes)}",
             code="UnknownField",
         )
-    values = {name: _parse_value(name, text, datatypes[name]) for name, text in texts.items()}
+    values = {
+        name: _parse_value(name, text, datatypes[name], find_spelling(known.spellings, name))
+        for name, text in texts.items()
+    }
     return build_inputs(values, {name: datatypes[name] for name in values})
 
 
-def _parse_value(name: str, text: str, datatype: str) -> Any:
+def _parse_value(name: str, text: str, datatype: str, spelling: Spelling | None) -> Any:
     if not text or datatype == "BYTES":
         return text or None
-    try:
+    kind = _TYPES.get(datatype, ColumnType.FLOAT)
+    with suppress(ValueError):  # on a command line, 1.234 is always just over one
         return json.loads(text.lower())
-    except ValueError:
-        kind = _TYPES.get(datatype, ColumnType.FLOAT)
+    if type(value := (spelling or Spelling()).read(text, kind)) is str:
         raise DataError(
             f"--input {name}: {text!r} is not of type {kind}",
             hint="correct the value",
             code="TypeMismatch",
-        ) from None
+        )
+    return value
 
 
 def _replace_inputs(row: Row, typed: Sequence[dict[str, Any]]) -> Row:
@@ -256,6 +258,8 @@ def _read_rows(
     datatypes = {name: kind for name, kind in known.inputs.items() if name not in question.inputs}
     columns, time = describe_columns(datatypes, project), known.time_input
     folder, source = _locate_table(question, table, project)
+    if project is None and (spelling := find_spelling(known.spellings, time)):
+        source = source.model_copy(update=to_settings(spelling))
     if time and time not in datatypes and time in column_names(folder, source):
         datatypes[time] = DATATYPES[ColumnType.TIMESTAMP]
         columns.append(Column(name=time, type=ColumnType.TIMESTAMP, nullable=True))
@@ -277,6 +281,9 @@ def _read_rows(
     if joins and {column.name for column in columns} <= set(column_names(folder, source)):
         joins = ()
     frame = build_table(source, joins, columns, base=folder)
+    for name in (one.name for one in columns if one.type is ColumnType.TIMESTAMP):
+        if (spelling := find_spelling(known.spellings, name)) and spelling.timezone:
+            frame[name] = frame[name].dt.tz_localize("UTC")  # or the server would read it as local
     return _build_rows(frame, question.rows, columns, datatypes)
 
 

@@ -5,7 +5,7 @@ counts it like an application's request.
 """
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -16,13 +16,16 @@ import pandas as pd
 import pyarrow as pa
 from sluice_client import Prediction, Predictor
 from sluice_client.endpoints import METADATA_SECONDS
+from sluice_client.results import ModelMetadata
 from sluice_client.v2 import PROBABILITIES, to_json_value
 from sluice_components.errors import ContractError
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import SettledFormat, convert_column
-from sluice_components.table.format import MISSING_WORDS
+from sluice_components.table.format import MISSING_WORDS, TableFormat
+from sluice_components.table.spellings import to_settings
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
+from sluice_package.portable.spelling import Spelling, find_spelling
 from sluice_package.schema import ColumnType
 
 from sluice.errors import (
@@ -37,6 +40,7 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.messages.stored_text import parse_stored
 from sluice.services.serving.served_model import find_problems, open_predictor
+from sluice.services.tables.frames import expose_inputs
 
 THREADS: Final = 4
 """The number of concurrent requests, which hides the latency of a forwarded port."""
@@ -61,7 +65,7 @@ class RequestOptions:
     timeout: float
 
 
-_recent_inputs: Final[dict[tuple[Target, str], tuple[float, Mapping[str, str]]]] = {}
+_recent_inputs: Final[dict[tuple[Target, str], tuple[float, ModelMetadata]]] = {}
 """The inputs of deployments in clusters, with the time at which they expire.
 
 Seldon's agent counts a metadata request as a success, so one for each call would hide errors.
@@ -90,7 +94,11 @@ def predict_rows(
         _forget_inputs_on_error(target, name),
         choose_installation(target).open_router(name) as router,
         open_predictor(
-            router.url, name, token=options.token, timeout=options.timeout, inputs=known
+            router.url,
+            name,
+            token=options.token,
+            timeout=options.timeout,
+            inputs=known.inputs if known else {},
         ) as model,
     ):
         try:
@@ -127,10 +135,10 @@ def predict_rows(
     return result[[*(one for one in result if one not in last), *last]]
 
 
-def _recall_inputs(target: Target, name: str, frame: pd.DataFrame) -> Mapping[str, str]:
+def _recall_inputs(target: Target, name: str, frame: pd.DataFrame) -> ModelMetadata | None:
     """Return the inputs that a recent call read, if the frame has all of them."""
-    expires, inputs = _recent_inputs.get((target, name), (0.0, {}))
-    return inputs if time.monotonic() < expires and set(inputs) <= set(frame.columns) else {}
+    expires, known = _recent_inputs.get((target, name), (0.0, ModelMetadata(inputs={})))
+    return known if time.monotonic() < expires and set(known.inputs) <= set(frame.columns) else None
 
 
 @contextmanager
@@ -142,12 +150,12 @@ def _forget_inputs_on_error(target: Target, name: str) -> Iterator[None]:
         raise
 
 
-def _read_inputs(model: Predictor, patience: float) -> Mapping[str, str]:
-    """Return the datatype of each input. Wait up to `patience` seconds for a starting server."""
+def _read_inputs(model: Predictor, patience: float) -> ModelMetadata:
+    """Return the model's inputs. Wait up to `patience` seconds for a starting server."""
     deadline = time.monotonic() + patience
     while True:
         try:
-            return model.metadata().inputs
+            return model.metadata()
         except UnavailableError as error:
             if error.code != "Unavailable" or time.monotonic() >= deadline:
                 raise
@@ -168,9 +176,15 @@ def _read_keys(frame: pd.DataFrame, column: str | None, argument: str) -> list[s
 
 
 def _build_records(
-    frame: pd.DataFrame, datatypes: Mapping[str, str], markers: Sequence[str] | None
+    frame: pd.DataFrame, model: ModelMetadata, markers: Sequence[str] | None
 ) -> list[dict[str, Any]]:
     """Convert the inputs to the model's types. Other columns are kept for a candidate."""
+    spellings = {name: find_spelling(model.spellings, name) for name in model.inputs}
+    frame = expose_inputs(
+        frame, [*model.inputs, *filter(None, (model.time_input, model.subject_column))]
+    )
+    omitted = {name for name, one in spellings.items() if one and one.omitted and name not in frame}
+    datatypes = {name: kind for name, kind in model.inputs.items() if name not in omitted}
     others = [name for name in frame.columns if name not in datatypes]
     if missing := [name for name in datatypes if name not in frame]:
         similar = (found for name in missing for found in get_close_matches(name, others, n=1))
@@ -181,7 +195,8 @@ def _build_records(
             code="MissingField",
         )
     columns = {
-        name: _convert(frame[name], datatype, markers) for name, datatype in datatypes.items()
+        name: _convert(frame[name], datatype, markers, spellings[name])
+        for name, datatype in datatypes.items()
     }
     for name in others:
         with suppress(InvalidInputError):  # no model has an input of this kind, such as a list
@@ -189,17 +204,25 @@ def _build_records(
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 
-def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | None) -> list[Any]:
+def _convert(
+    column: "pd.Series[Any]",
+    datatype: str,
+    markers: Sequence[str] | None,
+    spelling: Spelling | None,
+) -> list[Any]:
     """Parse cells as training does, so that `"29.85"` is a number and `"Yes"` a Boolean."""
     cells, wanted = _to_arrow(column), _PARSED_TYPES.get(datatype)
-    words = MISSING_WORDS if markers is None else markers
+    words = markers if markers is not None else spelling.missing if spelling else MISSING_WORDS
+    settings = to_settings(spelling) if spelling else {}
     values: list[Any]
-    if wanted is not None:
+    if spelling and (spelling.padded or spelling.sentinels) and not pa.types.is_string(cells.type):
+        values = column.tolist()  # the server knows which code or marker each number stands for
+    elif wanted is not None:
         cells, where = clean_text(cells, words), f"column {column.name!r}"
         try:
-            found = convert_column(cells, wanted, where)
+            found = convert_column(cells, wanted, where, TableFormat(**settings))
         except ContractError:  # no cell is valid, but the advice for a file does not apply
-            found = convert_column(cells, wanted, where, SettledFormat())
+            found = convert_column(cells, wanted, where, SettledFormat(**settings))
         for key, cell in zip(column.index, found.unreadable.to_pylist(), strict=True):
             if cell is not None:
                 raise InvalidInputError(
@@ -211,8 +234,12 @@ def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | N
     elif datatype == "BYTES" and not pa.types.is_timestamp(cells.type):
         texts = clean_text(to_text(cells), ())
         values = clean_text(texts, words).to_pylist()
-        if markers is None and (seen := sorted(set(texts.to_pylist()) & set(words))):
-            # The server does not report whether the model's project has other markers.
+        if (
+            markers is None
+            and not spelling
+            and (seen := sorted(set(texts.to_pylist()) & set(words)))
+        ):
+            # An older package does not record whether its project has other markers.
             warn(
                 f"{column.name}: {seen[0]!r} was sent as a missing value, as in training by"
                 " default; if the model's project sets `missing`, pass the same list as `missing`"

@@ -45,6 +45,12 @@ def find_problems(name: str, prediction: Prediction, *, probabilities: bool) -> 
     """Yield warnings about a successful response."""
     if problem := prediction.parameters.get("outputs_problem"):
         yield str(problem)
+    if views := prediction.parameters.get("features_ahead"):
+        yield Text(
+            "{}: the online store has only current values, which are newer than the time of some"
+            " rows; to use the values of each row's time, run {sluice predict}",
+            views,
+        )
     if probabilities and PROBABILITIES not in prediction.outputs:
         yield (
             f"{name} returned no class probabilities: the model has none, a fallback responded, or"

@@ -1,12 +1,13 @@
 """Converts the in-memory tables of pandas, Polars and Arrow to one plain form."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
 from sluice_components.table.arrow_types import simplify_type
+from sluice_package.portable.fields import ABSENT, fill_absent, find_column, match_names
 
 from sluice.errors import InvalidInputError
 
@@ -63,6 +64,24 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
         for name, column in (levels | columns).items()
     }
     return pd.DataFrame(plain).set_axis(frame.index)
+
+
+def expose_inputs(frame: pd.DataFrame, names: Collection[str]) -> pd.DataFrame:
+    """Return the frame with the inputs that are nested or have an untrimmed name as columns."""
+    frame = frame.rename(
+        columns={old: new for new, old in match_names(frame.columns, names).items()}
+    )
+    lacking = [name for name in names if name not in frame]
+    outer = {
+        key: frame[key].tolist()
+        for key in frame.columns
+        if any(one.startswith(f"{key}.") for one in lacking)
+    }
+    for name in lacking:
+        values = find_column(outer, name) or []
+        if any(one is not ABSENT for one in values):
+            frame[name] = pd.Series(fill_absent(values), frame.index, dtype=object)
+    return frame.drop(columns=[key for key in outer if key not in names])
 
 
 def _advise_conversion(value: object) -> str:
