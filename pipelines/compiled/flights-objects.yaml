@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-e4371038dd99
+  name: train-flights-late-79d234cd1474
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-e4371038dd99
+  displayName: train-flights-late-79d234cd1474
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1107,15 +1107,15 @@ spec:
               : train.path,\n        \"evaluation\": evaluation.path,\n        \"package\": package.path,\n\
               \    }\n    if holdout is not None:\n        paths[\"holdout\"] = holdout.path\n    origin\
               \ = {\"raw_digest\": raw.metadata[\"digest\"], \"commit\": commit}\n    origin[\"versions\"\
-              ] = dict(raw.metadata.get(\"versions\", {}))\n    if \"privacy\" in raw.metadata:\n    \
-              \    origin[\"privacy\"] = dict(raw.metadata[\"privacy\"])\n    if quarantine is not None:\n\
-              \        counts = read_metadata(quarantine)\n        origin |= {\n            \"source_rows\"\
-              : int(counts[\"rows\"]),\n            \"quarantined\": {name: int(n) for name, n in counts[\"\
-              reasons\"].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"]),\n\
-              \        }\n    facts = read_metadata(model)\n    warnings, chosen = facts[\"warnings\"\
-              ], facts.get(\"estimator\")\n    tuned = facts.get(\"threshold\")\n    package.metadata.update(package_plain(paths,\
-              \ project, origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"digest\"\
-              ])\n\n"
+              ] = dict(raw.metadata.get(\"versions\", {}))\n    origin[\"spellings\"] = raw.metadata.get(\"\
+              spellings\", \"\")\n    if \"privacy\" in raw.metadata:\n        origin[\"privacy\"] = dict(raw.metadata[\"\
+              privacy\"])\n    if quarantine is not None:\n        counts = read_metadata(quarantine)\n\
+              \        origin |= {\n            \"source_rows\": int(counts[\"rows\"]),\n            \"\
+              quarantined\": {name: int(n) for name, n in counts[\"reasons\"].items()},\n            \"\
+              quarantined_rows\": int(counts[\"quarantined\"]),\n        }\n    facts = read_metadata(model)\n\
+              \    warnings, chosen = facts[\"warnings\"], facts.get(\"estimator\")\n    tuned = facts.get(\"\
+              threshold\")\n    package.metadata.update(package_plain(paths, project, origin, warnings,\
+              \ chosen, tuned=tuned))\n    return str(package.metadata[\"digest\"])\n\n"
             env:
             - name: HOME
               value: /tmp

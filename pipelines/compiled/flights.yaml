@@ -1107,7 +1107,8 @@ deploymentSpec:
           \    }\n    if holdout is not None:\n        paths[\"holdout\"] = holdout.path\n\
           \    origin = {\"raw_digest\": raw.metadata[\"digest\"], \"commit\": commit}\n\
           \    origin[\"versions\"] = dict(raw.metadata.get(\"versions\", {}))\n \
-          \   if \"privacy\" in raw.metadata:\n        origin[\"privacy\"] = dict(raw.metadata[\"\
+          \   origin[\"spellings\"] = raw.metadata.get(\"spellings\", \"\")\n    if\
+          \ \"privacy\" in raw.metadata:\n        origin[\"privacy\"] = dict(raw.metadata[\"\
           privacy\"])\n    if quarantine is not None:\n        counts = read_metadata(quarantine)\n\
           \        origin |= {\n            \"source_rows\": int(counts[\"rows\"]),\n\
           \            \"quarantined\": {name: int(n) for name, n in counts[\"reasons\"\

@@ -19,6 +19,7 @@ from sluice_package.layout import ONNX_MODEL
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.package import ModelPackage
 from sluice_package.portable.session import SessionError
+from sluice_package.portable.spelling import find_spelling
 
 from sluice_components.errors import ExportError
 from sluice_components.export import bundle
@@ -130,10 +131,12 @@ def _build_files(package: ModelPackage, compilation: Compilation, name: str) -> 
         "spellings": package.spellings,
         "compiled": compilation.model_dump(mode="json"),
     }
+    spellings = (find_spelling(package.spellings, c.name) for c in package.contract.input.columns)
+    zones = "tzdata\n" if any(one and one.timezone for one in spellings) else ""
     files = _collect_code() | {
         ONNX_FILE: package.read(ONNX_MODEL),
         DESCRIPTION: canonical_json(description),
-        "requirements.txt": f"numpy>=2.3\nonnxruntime=={compilation.runtime}\n".encode(),
+        "requirements.txt": f"numpy>=2.3\nonnxruntime=={compilation.runtime}\n{zones}".encode(),
     }
     size = sum(map(len, files.values()))
     files["README.md"] = build_readme(package, compilation, name, size).encode()

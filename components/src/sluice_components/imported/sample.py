@@ -270,9 +270,14 @@ class SampleTable:
 
     def describe_spellings(self, columns: Sequence[Column]) -> dict[str, Any]:
         """Return how the sample writes the values of these columns."""
-        written = self._profile.format
-        facts = {c.name: observe_column(self._table[c.name], c.type, written) for c in columns}
-        return describe_spellings(written, dict.fromkeys(facts, written), facts)
+        formats = {
+            c.name: self.format if c.type is ColumnType.STRING else self._profile.format
+            for c in columns
+        }
+        facts = {
+            c.name: observe_column(self._table[c.name], c.type, formats[c.name]) for c in columns
+        }
+        return describe_spellings(self.format, formats, facts)
 
     def _read(self, columns: Sequence[Column]) -> pd.DataFrame:
         rows, refusals = check_rows({one.name: self._convert(one) for one in columns}, columns)

@@ -105,7 +105,7 @@ class TrainingSource(BaseModel):
 
     def build_restorer(self, column: Column) -> CellRestorer:
         """Return the object that restores a column's cells to their spelling in training."""
-        known = column.categories or self.learned.get(column.name, ())
+        known = column.categories or self.learned.get(column.name) or ()
         return CellRestorer(column, known, find_spelling(self.spellings, column.name))
 
     def inherit_layout(self, source: Source, file: TableFile, needed: Sequence[str]) -> Source:

@@ -13,10 +13,9 @@ import pyarrow.parquet as pq
 import pytest
 from sluice_components.ingest import database
 from sluice_components.predict.errors import OutputError
-from sluice_components.predict.spellings import Spellings
+from sluice_components.predict.spellings import CellRestorer
 from sluice_components.predict.table_columns import choose_names
-from sluice_components.table.convert import convert_column
-from sluice_package.schema import ColumnType
+from sluice_package.schema import Column
 from support.ledger.world import shared_postgres
 from support.messages import assert_message, raises
 from support.models.batches import HEADER, run_batch, seal_project
@@ -166,5 +165,5 @@ def test_avro_decimals_and_zones_are_kept(folder):
     ],
 )
 def test_a_category_is_recognized_in_another_spelling(known, cells, restored):
-    converted = convert_column(pa.chunked_array([cells]), ColumnType.STRING, "code")
-    assert Spellings(known).restore(converted).values.to_pylist() == restored
+    restorer = CellRestorer(Column(name="code", type="string"), known, None)
+    assert restorer.restore(pa.chunked_array([cells]), ()).to_pylist() == restored
