@@ -86,7 +86,8 @@ def remove_unknown(
             f"known at prediction time, pass --assume-known {table.name} (or {table.name}.COLUMN)"
         )
     link = proposal.link
-    if link.main.is_unique and not link.other.is_unique and "time" not in proposal.settings:
+    has_children = link.main.is_unique and not link.other.is_unique and is_own_id(main, link.main)
+    if has_children and "time" not in proposal.settings:
         warnings.append(
             f"{table.source.title}: a new {link.main.name} is not in the online store until the "
             f"next fill; for online requests, add the summaries to {main.source.title} as columns"

@@ -67,6 +67,12 @@ class RelatedTables:
 
     def explain(self, other: Table) -> str:
         """Explain why a table is not linked."""
+        for table in (one.table for one in self.proposals if one.link.other.is_unique):
+            if (link := find_link(table, other, self.target)) and link.other.is_unique:
+                return (
+                    f"{other.source.title}: not used, because its key {link.main.name} in "
+                    f"{table.source.title} is left out"
+                )
         if (bridge := self.find_bridge(other)) is None:
             return describe_unlinked(self.main, other)
         return (

@@ -1,6 +1,7 @@
 """Read JSON, JSON Lines and Avro records. Nested fields become columns such as `a.b`."""
 
 import json
+import math
 import re
 import sys
 from collections import defaultdict
@@ -299,7 +300,8 @@ def build_column(values: Sequence[Any]) -> pa.Array:
         return pa.array(values, pa.bool_())
     if kinds and kinds <= {datetime, date}:
         return pa.array([_to_moment(value) for value in values], pa.timestamp("us"))
-    texts = [format_cell(value) for value in values]
+    # pandas writes NaN for a missing string
+    texts = [None if type(one) is float and math.isnan(one) else format_cell(one) for one in values]
     try:
         return pa.array(texts, pa.string())
     except UnicodeEncodeError:
