@@ -27,6 +27,7 @@ from sluice_components.materialize.erased_keys import (
     ReadErasures,
     read_default_erasures,
 )
+from sluice_components.materialize.fill_warnings import list_fill_warnings
 from sluice_components.materialize.views import OnlineView, drop_repeats, list_package_views
 from sluice_components.project.engine import DuckDbSettings
 from sluice_components.step_failure import report_permanent_failure
@@ -46,6 +47,11 @@ class FillResult:
     view: OnlineView
     status: ViewStatus | None = None
     error: ComponentError | FeatureError | None = None
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """What the fill has left out, and the settings that need a change."""
+        return tuple(list_fill_warnings(self.view, self.status)) if self.status else ()
 
 
 def fill_view(
@@ -178,6 +184,16 @@ def require_success(results: Sequence[FillResult], others: Sequence[FeatureError
         )
 
 
+def fill_and_log(store: OnlineStore, views: Iterable[OnlineView]) -> int:
+    """Fill the views, log the warnings, and return the number of keys. See `require_success`."""
+    results = list(fill_views(store, views))
+    for result in results:
+        for warning in result.warnings:
+            logger.warning("%s", warning)
+    require_success(results)
+    return sum(one.status.keys for one in results if one.status)
+
+
 def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> int:
     """Fill the store in `SLUICE_FEATURE_STORE` for some models, and return the number of keys."""
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
@@ -188,9 +204,7 @@ def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> in
         for uri in models:
             with open_model(ModelChoice(uri=uri), tracking_uri) as (_, package):
                 views += list_package_views(package, base)
-        results = list(fill_views(store, views))
-    require_success(results)
-    return sum(one.status.keys for one in results if one.status)
+        return fill_and_log(store, views)
 
 
 @report_permanent_failure()
@@ -204,9 +218,7 @@ def fill_package_plain(folder: str, base: str) -> int:
         )
         return 0
     with open_store(url, timeout=FILL_TIMEOUT_SECONDS) as store:
-        results = list(fill_views(store, views))
-    require_success(results)
-    return sum(one.status.keys for one in results if one.status)
+        return fill_and_log(store, views)
 
 
 def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:

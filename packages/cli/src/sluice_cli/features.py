@@ -40,6 +40,8 @@ def print_views(views: Sequence[FeatureView], output: Output) -> None:
         for view in (view for view in views if view.skipped_records):
             count = format_count(view.skipped_records or 0, "record")
             print_text(f"{_name(view)} skipped {count}; the last one is at {view.last_skipped}")
+        for warning in (warning for view in views for warning in view.warnings):
+            print_text(warning)
     else:
         print_text("There are no feature views. Define them under `views` in sluice.yaml.")
 
@@ -77,7 +79,7 @@ def print_values(found: Sequence[FeatureValues], output: Output) -> None:
     for one in found:
         notes = [
             *([] if one.found else ["unknown entity"]),
-            *(["stale"] if one.view.state == "stale" else []),
+            *([] if one.view.state == "ok" else [one.view.state]),
         ]
         print_text(", ".join([f"{_name(one.view)} as of {_format_time(one.view.as_of)}", *notes]))
         width = max(map(len, one.values))

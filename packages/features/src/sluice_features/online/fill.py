@@ -15,11 +15,11 @@ from sluice_features.definition import ViewSpec
 from sluice_features.online.errors import StoreError
 from sluice_features.online.keys import encode_keys
 from sluice_features.online.layout import Layout
-from sluice_features.online.status import ViewStatus
+from sluice_features.online.status import CLOCK_TOLERANCE, ViewStatus
 from sluice_features.online.store import OnlineStore
-from sluice_features.online.writer import SelectErased, write_view
+from sluice_features.online.writer import SelectErased, read_clock, write_view
 from sluice_features.sql.buckets import split_events
-from sluice_features.sql.events import name_column
+from sluice_features.sql.events import build_events, name_column, parse_select
 from sluice_features.sql.online import build_counts, build_values
 from sluice_features.sql.session import SqlSession
 
@@ -62,6 +62,8 @@ def fill_store(
         counts = {name: counts[name] for name in ("events", "checksum")}
     elif previous and previous.source == request.source:
         counts["late_events"] = max(earlier - previous.events, 0)
+    if spec.time:
+        counts |= _count_future(session, spec, table)
     with closing(_read_values(session, spec, table, request.as_of)) as rows:
         return write_view(
             store.backend,
@@ -70,6 +72,14 @@ def fill_store(
             replace_source=replace_source,
             select_erased=select_erased,
         )
+
+
+def _count_future(session: SqlSession, spec: ViewSpec, table: str) -> dict[str, Any]:
+    """Compare with the clock, because events also arrive between `as_of` and the end of a read."""
+    events = build_events(spec.model_copy(update={"id": None}), table).subquery("events")
+    query = parse_select("SELECT COUNT(*) AS future_events, MAX(known) AS newest_future")
+    query = query.from_(events).where(f"known > {read_clock() + CLOCK_TOLERANCE:d}")
+    return dict(session.read(query).read_all().to_pylist()[0])
 
 
 def _read_values(

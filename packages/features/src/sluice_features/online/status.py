@@ -9,6 +9,8 @@ from pydantic import BaseModel, ConfigDict
 from sluice_features.definition import Key, ValueType, ViewSpec
 
 OFFSETS_PREFIX = "offsets:"
+CLOCK_TOLERANCE = 60 * 1_000_000
+"""The microseconds by which the clock of a source may be ahead without a warning."""
 
 
 class StreamStatus(BaseModel):
@@ -65,6 +67,10 @@ class ViewStatus(BaseModel):
     """The sum of the hashes of those rows, which changes if one of them is updated."""
     late_events: int = 0
     """Events from before the previous fill's `as_of` that the previous fill did not have."""
+    future_events: int = 0
+    """Events that were left out because their time was ahead of the clock."""
+    newest_future: int | None = None
+    """The greatest time among them."""
     erased_keys: int = 0
     """Keys that were left out because they were erased, although the source still has them."""
     largest_value: int = 0
@@ -76,6 +82,14 @@ class ViewStatus(BaseModel):
     def offsets(self) -> dict[int, int]:
         """The next offset of each partition, for a copy with `stream`."""
         return parse_offsets(self.snapshot)
+
+    @property
+    def lead(self) -> int:
+        """How far the future events are ahead, or 0 if inexact clocks can explain them."""
+        if not self.future_events or self.newest_future is None:
+            return 0
+        lead = self.newest_future - (self.stream.cutoff if self.stream else self.started_at)
+        return lead if lead > CLOCK_TOLERANCE else 0
 
     def update_stream(self, **fields: object) -> "ViewStatus":
         """Return the status with other values in `stream`."""

@@ -5,13 +5,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Final
 
 from sluice_base.text import Text
 from sluice_components.materialize.stage import FillResult, fill_views, require_success
 from sluice_components.materialize.views import OnlineView
 from sluice_features.errors import FeatureError
-from sluice_features.online import OnlineStore, ViewStatus
+from sluice_features.online import OnlineStore
 from sluice_features.online.writer import read_clock
 from sluice_operator.laptop.home import Home
 
@@ -29,10 +28,7 @@ from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.home import report_new_home
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.messages.notices import warn
-from sluice.services.messages.text import format_count
 from sluice.services.monitor.objects import suggest_names
-
-LARGE_VALUE_BYTES: Final = 2**20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,9 +65,7 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
         for result in fill_views(store, views, at, read_erasures=erasures, **options):
             results.append(result if at is None else _require_replay(result))
             if result.status:
-                warn_about_fill(result)
-                view = describe_view(result.view.spec, result.status, read_clock())
-                yield replace(view, used_by=tuple(found.users[view.digest]))
+                yield report_fill(result, found)
             elif not results[-1].error:
                 warn(f"view {result.view.spec.name}: the store has a more recent copy, which stays")
     unknown = (FeatureError(gap.message, code=gap.code) for gap in found.gaps if gap.is_required)
@@ -149,36 +143,9 @@ def _require_replay(result: FillResult) -> FillResult:
     return replace(result, error=FeatureError(message, code="NewerCopyExists"))
 
 
-def describe_skipped(status: ViewStatus) -> str:
-    """Return the warning about the records of a topic that do not count."""
-    assert status.stream
-    return (
-        f"view {status.spec.name}: skipped {format_count(status.stream.skipped, 'record')}, as "
-        f"training does; the last one is at {status.stream.last_skipped}"
-    )
-
-
-def warn_about_fill(result: FillResult) -> None:
-    """Warn about what a successful fill has left out, and about settings that need a change."""
-    assert result.status
-    status, view = result.status, f"view {result.view.spec.name}"
-    if status.stream and status.stream.skipped:
-        warn(describe_skipped(status))
-    if status.erased_keys:
-        warn(
-            f"{view}: left out {status.erased_keys:,} of its keys because they were erased; delete "
-            f"their rows from {status.source} too"
-        )
-    if status.largest_value > LARGE_VALUE_BYTES:
-        warn(
-            f"{view}: one key takes {status.largest_value / 2**20:.0f} MiB, which slows down its "
-            "predictions; set `tile` on the view, for example to 1h"
-        )
-    if status.late_events and not status.spec.known_at:
-        late = "over a minute late" if status.stream else "after the fill that should have had them"
-        warn(
-            f"{view}: {status.late_events:,} of its events arrived {late}; set `known_at`, so that "
-            "training does not use events before they are known"
-        )
-    if result.view.source.version is not None and status.spec.time:
-        warn(f"{view}: its source sets `version`, so the store does not receive newer events")
+def report_fill(result: FillResult, found: Inventory) -> FeatureView:
+    """Issue the warnings of a successful fill, and describe its copy."""
+    for warning in result.warnings:
+        warn(warning)
+    view = describe_view(result.view.spec, result.status, read_clock())
+    return replace(view, used_by=tuple(found.users.get(view.digest, ())), warnings=result.warnings)

@@ -10,6 +10,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Final
 
+from sluice_components.materialize.fill_warnings import describe_skipped, list_copy_warnings
 from sluice_components.materialize.stage import FillResult, open_topic_job
 from sluice_components.materialize.views import OnlineView, drop_repeats
 from sluice_features.online import OnlineStore, ViewStatus
@@ -19,12 +20,11 @@ from sluice.errors import InvalidInputError
 from sluice.services.features.erased_subjects import read_target_erasures
 from sluice.services.features.filling import (
     FillRequest,
-    describe_skipped,
     fill_or_warn,
     parse_interval,
     prepare_store,
+    report_fill,
     select_views,
-    warn_about_fill,
 )
 from sluice.services.features.inventory import (
     Inventory,
@@ -33,7 +33,7 @@ from sluice.services.features.inventory import (
     open_scope_registry,
     take_inventory,
 )
-from sluice.services.features.results import FeatureView, describe_view
+from sluice.services.features.results import FeatureView
 from sluice.services.features.store_access import open_target_store
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.messages.notices import warn
@@ -135,9 +135,7 @@ class _Followers:
             if isinstance(news, str):
                 warn(news)
                 continue
-            warn_about_fill(news)
-            view = describe_view(news.view.spec, news.status, read_clock())
-            yield replace(view, used_by=tuple(found.users.get(view.digest, ())))
+            yield report_fill(news, found)
 
     def stop(self) -> None:
         """Stop all threads, and wait for them."""
@@ -168,13 +166,15 @@ class _Followers:
                 return
 
     def _watch(self, view: OnlineView, statuses: Iterator[ViewStatus]) -> None:
-        """Report when the copy is up to date, and then its further unreadable records."""
+        """Report when the copy is up to date, and then further unreadable or future records."""
         began, skipped, repeat_at = read_clock(), None, 0.0
         for status in statuses:
             count = status.stream.skipped if status.stream else 0
             if skipped is None and status.as_of >= began:
                 self._news.put(FillResult(view=view, status=status))
-                skipped = count
-            elif skipped is not None and count > skipped and time.monotonic() >= repeat_at:
-                self._news.put(describe_skipped(status))
-                skipped, repeat_at = count, time.monotonic() + REPEAT_SECONDS
+                skipped, repeat_at = count, time.monotonic() + REPEAT_SECONDS * bool(status.lead)
+            elif skipped is not None and time.monotonic() >= repeat_at:
+                unreadable = [describe_skipped(status)] if count > skipped else []
+                for warning in (*list_copy_warnings(status), *unreadable):
+                    self._news.put(warning)
+                    skipped, repeat_at = count, time.monotonic() + REPEAT_SECONDS

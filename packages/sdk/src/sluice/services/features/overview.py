@@ -123,7 +123,7 @@ def list_view_rows(used: Inventory, copies: Copies | None) -> list[ViewRow]:
     needed = {view.spec.digest: view for view in drop_repeats(used.views)}
     rows = []
     for view in describe_views(used, needed, stored, now):
-        warnings = list[str]()
+        warnings = list(view.warnings)
         if view.digest in stored and view.used_by:
             with listen(Listener(warn=warnings.append)):
                 warn_if_expired(stored[view.digest], now)

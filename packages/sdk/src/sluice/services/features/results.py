@@ -4,12 +4,13 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Final, Literal
 
+from sluice_components.materialize.fill_warnings import list_copy_warnings
 from sluice_features.definition import ViewSpec
 from sluice_features.online import ViewStatus
 from sluice_features.online.keys import MICROSECOND, to_datetime
 from sluice_features.online.status import shorten_digest
 
-State = Literal["ok", "stale", "missing"]
+State = Literal["ok", "stale", "missing", "incomplete"]
 STOPPED_AFTER: Final = 60 * 1_000_000
 """The age in microseconds from which a followed view without `max_lag` is stale."""
 
@@ -21,8 +22,9 @@ class FeatureView:
     Attributes:
         name: The name of the view. Each change of its definition has the same name.
         digest: Identifies the definition.
-        state: `missing` if the store has no copy, `stale` if the copy is older than `max_lag`, and
-            otherwise `ok`. For a followed view without `max_lag`, the limit is one minute.
+        state: `missing` if the store has no copy, `stale` if the copy is older than `max_lag`,
+            `incomplete` if it lacks events from the future, and otherwise `ok`.
+            For a followed view without `max_lag`, the limit is one minute.
         owner: The team or person who maintains the view.
         key: The names of the key columns.
         features: The names of the features.
@@ -38,6 +40,8 @@ class FeatureView:
         skipped_records: The records of the topic that are unreadable, or lack a key or a time.
         last_skipped: The position and the problem of the last of them.
         used_by: The project file, the deployed revisions and the registered models that use it.
+        future_events: The events that were left out because their time is in the future.
+        warnings: The problems of the copy, or of the fill that returned it, with their remedies.
     """
 
     name: str
@@ -57,6 +61,8 @@ class FeatureView:
     skipped_records: int | None = None
     last_skipped: str | None = None
     used_by: tuple[str, ...] = ()
+    future_events: int | None = None
+    warnings: tuple[str, ...] = ()
 
     @property
     def short_digest(self) -> str:
@@ -96,7 +102,9 @@ def describe_view(
         newest, stream = status.newest_event, status.stream
         limit = max_lag or (STOPPED_AFTER if stream and stream.is_followed else None)
         copy = status.model_dump(include={"source", "keys", "events", "late_events"}) | {
-            "state": "stale" if limit and now - status.as_of > limit else "ok",
+            "state": _find_state(status, now, limit),
+            "future_events": status.future_events if status.lead else 0,
+            "warnings": tuple(list_copy_warnings(status)),
             "as_of": to_datetime(status.as_of),
             "newest_event": None if newest is None else to_datetime(newest),
         }
@@ -112,3 +120,9 @@ def describe_view(
         max_lag=max_lag * MICROSECOND if max_lag else None,
         **copy,
     )
+
+
+def _find_state(status: ViewStatus, now: int, max_age: int | None) -> State:
+    if max_age and now - status.as_of > max_age:
+        return "stale"
+    return "incomplete" if status.lead else "ok"

@@ -50,4 +50,4 @@ def _fill_missing(package: ModelPackage, store_url: str, workspace: Path) -> Non
         for view in list_package_views(package, base):
             if store.status(view.spec) is None:
                 logger.info("Filling the view %s from %s", view.spec.name, view.address)
-                stage.fill_view(store, view)
+                stage.fill_and_log(store, [view])
