@@ -13,6 +13,7 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.private_folder import OWNER_ONLY, make_private
 
 from sluice_components.errors import ProjectError
+from sluice_components.moved_folder import find_moved_folder
 
 AUDIT_FOLDER = "audit"
 """The audit events of training and registration."""
@@ -34,19 +35,27 @@ def make_workspace(root: Path) -> None:
 
 def record_project_folder(root: Path, project: str, folder: Path) -> None:
     """Record where a project's relative paths start, which its packages do not contain."""
-    write_atomically(_locate_record(root, project), os.fsencode(folder.resolve()))
+    record = _locate_record(root, project)
+    write_atomically(record, os.fsencode(folder.resolve()))
+    write_atomically(_locate_record(root, project, "origin"), os.fsencode(root.resolve()))
 
 
 def find_project_folder(root: Path, project: str) -> Path | None:
-    """Return the folder of a project's last run, or None if it never ran in this workspace."""
+    """Return where the folder of a project's last run is now, or None if it never ran here."""
+    record = _locate_record(root, project)
+    folder, origin = _read_path(record), _read_path(_locate_record(root, project, "origin"))
+    return folder and find_moved_folder(folder, root.resolve(), origin)
+
+
+def _read_path(file: Path) -> Path | None:
     try:
-        return Path(os.fsdecode(_locate_record(root, project).read_bytes()))
+        return Path(os.fsdecode(file.read_bytes()))
     except FileNotFoundError:
         return None
 
 
-def _locate_record(root: Path, project: str) -> Path:
-    return root / "projects" / f"{quote(project, safe='')}.path"
+def _locate_record(root: Path, project: str, kind: str = "path") -> Path:
+    return root / "projects" / f"{quote(project, safe='')}.{kind}"
 
 
 @contextmanager

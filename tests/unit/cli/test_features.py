@@ -1,8 +1,10 @@
 """`sluice features` and its Python API, from a project file to the local store."""
 
 import json
+import shutil
 from datetime import UTC, datetime, timedelta
 from itertools import islice
+from types import SimpleNamespace
 
 import pyarrow.parquet as pq
 import pytest
@@ -12,7 +14,9 @@ from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import complete_views
 from sluice.services.installation.target import Target
+from sluice.services.server.views import fill_on_resolve
 from sluice_components.project.load import load_project
+from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE, Home
@@ -128,6 +132,54 @@ def test_another_project_cannot_overwrite_a_view_with_its_own_file(shop, tmp_pat
     assert f"from the source {shop}/profiles.csv" in fail(other, "fill", "profile", store)
     (moved,) = run(other, "fill", "profile", "--replace-source", store)
     assert moved["source"] == f"{other}/profiles.csv"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("transfer", "home"), [(shutil.copytree, ".sluice"), (shutil.move, "../shared")]
+)
+@pytest.mark.parametrize("of_model", [False, True])
+def test_a_moved_or_copied_project_fills_from_its_files(shop, tmp_path, transfer, home, of_model):
+    package = write_package(tmp_path / "package", load_project(shop / "sluice.yaml"))
+    words = ["fill", "profile", "--home", home, *["--model", package] * of_model]
+    run(shop, *words)
+    transfer(shop, new := tmp_path / "new")
+    assert run(new, *words)[0]["source"] == f"{new}/profiles.csv"
+
+
+@pytest.mark.slow
+def test_a_starting_server_records_that_its_project_was_copied(shop, tmp_path):
+    package = write_package(tmp_path / "package", load_project(shop / "sluice.yaml"))
+    record_project_folder(shop / "build/sluice", "", shop)
+    run(shop, "fill", "profile")
+    shutil.copytree(shop, new := tmp_path / "new")
+    url = f"sqlite:///{new}/.sluice/features.db"
+    fill_on_resolve(lambda _: package, url, new / "build/sluice")(SimpleNamespace(digest=""))
+    assert [one["source"] for one in run(new)] == [f"{new}/profiles.csv", f"{new}/payments.csv"]
+
+
+@pytest.mark.slow
+def test_events_from_the_future_are_reported_by_the_fill_and_the_list(shop):
+    with (shop / "payments.csv").open("a") as file:
+        file.write(f"1,{datetime.now(UTC) + timedelta(hours=12):%Y-%m-%dT%H:%M:%S},1\n")
+    (view,) = run(shop, "fill", "spending", "--at", "2024-01-02")
+    assert "left out 1 event up to 12 hours in the future" in view["warnings"][0]
+    assert "`timezone: Asia/Tokyo`" in sluice(shop, "features", "fill", "spending").stderr
+    assert [(one["state"], one["future_events"]) for one in run(shop)][1] == ("incomplete", 1)
+
+
+@pytest.mark.slow
+def test_a_refused_fill_is_listed_until_it_is_confirmed(shop):
+    rows = (file := shop / "payments.csv").read_text()
+    file.write_text(rows + "1,2024-01-01T09:00:00,10\n" * 20)
+    run(shop, "fill", "spending")
+    file.write_text(rows)
+    with pytest.raises(api.InvalidInputError, match=r"\['spending'\], allow_shrink=True"):
+        api.Client().fill_features("spending")
+    listed = sluice(shop, "features").stdout
+    assert " refused " in listed.partition("view spending:")[0]
+    assert "`sluice features fill spending --allow-shrink`" in listed
+    assert run(shop, "fill", "spending", "--allow-shrink")[0]["state"] == "ok"
 
 
 def test_a_broken_source_fails_only_its_view_and_quotes_no_personal_value(shop):

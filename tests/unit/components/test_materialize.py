@@ -11,7 +11,7 @@ from sluice_components.materialize.stage import fill_views
 from sluice_components.materialize.step import fill, materialize
 from sluice_components.materialize.views import list_project_views
 from sluice_components.project.load import load_project
-from sluice_features.online import STORE_VARIABLE, open_store
+from sluice_features.online import STORE_VARIABLE, StoreError, open_store
 from support.features.projects import write_package, write_project
 from support.house import ROOT, snippets
 
@@ -60,3 +60,18 @@ def test_the_documented_pipeline_compiles(tmp_path):
     pipeline = runpy.run_path(str(tmp_path / "example.py"))["fill_features"]
     compiler.Compiler().compile(pipeline, str(tmp_path / "pipeline.yaml"))
     assert STORE_VARIABLE in (tmp_path / "pipeline.yaml").read_text()
+
+
+@pytest.mark.slow
+def test_the_step_logs_warnings_and_needs_confirmation_to_shrink(tmp_path, monkeypatch, caplog):
+    project = load_project(write_project(shop := tmp_path / "shop") / "sluice.yaml")
+    models, file = [str(write_package(tmp_path / "package", project))], shop / "payments.csv"
+    monkeypatch.setenv(STORE_VARIABLE, f"sqlite:///{tmp_path}/store.db")
+    rows = file.read_text()
+    file.write_text(rows + "3,2024-01-01T09:00:00,1\n3,2200-01-01T09:00:00,1\n" * 20)
+    materialize(models, base=str(shop))
+    assert "left out 20 events" in caplog.text
+    file.write_text(rows)
+    with pytest.raises(StoreError, match="shrank"):
+        materialize(models)
+    assert materialize(models, allow_shrink=True) == 3

@@ -5,6 +5,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from sluice_features.online import ViewStatus
+from sluice_features.online.shrinkage import describe_refusal
 
 from sluice_components.plural import format_count
 from sluice_components.project.field_types import describe_duration
@@ -17,6 +18,8 @@ LARGE_VALUE_BYTES: Final = 2**20
 
 def list_copy_warnings(status: ViewStatus) -> Iterator[str]:
     """Yield the reasons why a copy differs from its source, which every listing repeats."""
+    if status.shrinkage:
+        yield describe_refusal(status)
     if status.lead:
         yield (
             f"view {status.spec.name}: left out {format_count(status.future_events, 'event')} up "

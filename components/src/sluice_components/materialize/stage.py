@@ -14,6 +14,7 @@ from sluice_features.errors import FeatureError
 from sluice_features.online import STORE_VARIABLE, OnlineStore, StoreError, ViewStatus, open_store
 from sluice_features.online.fill import fill_store
 from sluice_features.online.keys import to_datetime
+from sluice_features.online.source_sizes import SourceSizes
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_package.package import ModelPackage
@@ -28,6 +29,7 @@ from sluice_components.materialize.erased_keys import (
     read_default_erasures,
 )
 from sluice_components.materialize.fill_warnings import list_fill_warnings
+from sluice_components.materialize.relocation import find_origin, relocate
 from sluice_components.materialize.views import OnlineView, drop_repeats, list_package_views
 from sluice_components.project.engine import DuckDbSettings
 from sluice_components.step_failure import report_permanent_failure
@@ -38,6 +40,8 @@ if TYPE_CHECKING:
 logger: Final = logging.getLogger("sluice")
 FILL_TIMEOUT_SECONDS: Final = 30.0
 """How long maintenance waits for the store, which is longer than a prediction can."""
+SHRINK_VARIABLE: Final = "SLUICE_ALLOW_SHRINK"
+"""The names of the views whose source may always shrink, separated by commas."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,11 +96,13 @@ def fill_view(
             "time would look fresh and block later fills. Specify an earlier time.",
             code="FillTimeInFuture",
         )
-    view = view.locate(previous.base if previous else "")
-    if not replace_source:
-        check_source(previous, view.address)
+    moved = previous and relocate(store, view, previous)
+    view = _apply_exemption(view).locate(moved.base if moved else "")
+    if previous and previous.source != view.address and not replace_source:
+        check_source(moved, view.address)
+        replace_source = True
     request = view.build_request(previous, now).model_copy(
-        update={} if at is None else {"as_of": at}
+        update={"as_of": now if at is None else at, "origin": find_origin(store)}
     )
     if previous and not request.supersedes(previous):
         return None
@@ -105,9 +111,19 @@ def fill_view(
         table, snapshot = _load(session, view)
         request = request.model_copy(update={"snapshot": snapshot})
         erased = ErasedKeys(store, request, read_erasures).select
-        return fill_store(
-            store, session, table, request, replace_source=replace_source, select_erased=erased
+        sizes = SourceSizes(store, session, table, request, allow_shrink=view.allow_shrink)
+        status = fill_store(
+            store,
+            session,
+            table,
+            request,
+            replace_source=replace_source,
+            select_erased=erased,
+            check=sizes.check,
         )
+    if status:
+        sizes.save()
+    return status
 
 
 @contextmanager
@@ -125,7 +141,7 @@ def open_topic_job(
     from sluice_components.materialize.topic_feed import ConsumerFeed  # noqa: PLC0415
     from sluice_components.materialize.topic_job import TopicJob  # noqa: PLC0415
 
-    view = view.locate()
+    view = _apply_exemption(view).locate()
     with (
         closing(SparkFeed(view, view.spark) if view.spark else ConsumerFeed(view)) as feed,
         closing(DuckDbSession()) as session,
@@ -194,7 +210,9 @@ def fill_and_log(store: OnlineStore, views: Iterable[OnlineView]) -> int:
     return sum(one.status.keys for one in results if one.status)
 
 
-def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> int:
+def materialize_plain(
+    models: Sequence[str], base: str, tracking_uri: str, *, allow_shrink: bool = False
+) -> int:
     """Fill the store in `SLUICE_FEATURE_STORE` for some models, and return the number of keys."""
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
     from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
@@ -204,7 +222,7 @@ def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> in
         for uri in models:
             with open_model(ModelChoice(uri=uri), tracking_uri) as (_, package):
                 views += list_package_views(package, base)
-        return fill_and_log(store, views)
+        return fill_and_log(store, (replace(one, allow_shrink=allow_shrink) for one in views))
 
 
 @report_permanent_failure()
@@ -219,6 +237,11 @@ def fill_package_plain(folder: str, base: str) -> int:
         return 0
     with open_store(url, timeout=FILL_TIMEOUT_SECONDS) as store:
         return fill_and_log(store, views)
+
+
+def _apply_exemption(view: OnlineView) -> OnlineView:
+    names = map(str.strip, os.environ.get(SHRINK_VARIABLE, "").split(","))
+    return replace(view, allow_shrink=view.allow_shrink or view.spec.name in names)
 
 
 def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:

@@ -4,11 +4,13 @@ from sluice_components.artifacts import Artifact, Input, Model, Output, componen
 
 
 @component
-def materialize(models: list[str], base: str = "", tracking_uri: str = "") -> int:
+def materialize(
+    models: list[str], base: str = "", tracking_uri: str = "", allow_shrink: bool = False
+) -> int:
     """Fill the online store with the views of some models, and return the number of keys."""
     from sluice_components.materialize.stage import materialize_plain
 
-    return materialize_plain(models, base, tracking_uri)
+    return materialize_plain(models, base, tracking_uri, allow_shrink=allow_shrink)
 
 
 @component

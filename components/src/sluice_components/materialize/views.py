@@ -38,6 +38,8 @@ class OnlineView:
     """The cluster that reads a followed topic."""
     key_aliases: tuple[Key, ...] = ()
     """The keys as the other users of this definition name them."""
+    allow_shrink: bool = False
+    """Whether the user has confirmed that a much smaller source may replace the copy."""
 
     def locate(self, previous_base: str = "") -> "OnlineView":
         """Return the view with an absolute `base`."""

@@ -44,6 +44,7 @@ class Features(ClientBase):
         at: datetime | str | None = None,
         base: PathLike | None = None,
         replace_source: bool = False,
+        allow_shrink: bool = False,
         rebuild: bool = False,
         store: str = "",
     ) -> "list[FeatureView]":
@@ -58,6 +59,7 @@ class Features(ClientBase):
             at: Use only the events that were known at this time. The default is now.
             base: Where relative source paths start.
             replace_source: Whether to replace a copy that was filled from another location.
+            allow_shrink: Whether to replace a copy although its source has shrunk sharply.
             rebuild: Whether to read each topic from its start, instead of only its new records.
             store: The URL of the online store.
         """
@@ -68,6 +70,7 @@ class Features(ClientBase):
             models=_to_uris(models),
             at=at,
             replace_source=replace_source,
+            allow_shrink=allow_shrink,
             rebuild=rebuild,
         )
         scope = self._build_scope(project, store, "" if base is None else to_location(base, "base"))

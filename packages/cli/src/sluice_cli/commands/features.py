@@ -102,6 +102,12 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
         bool,
         typer.Option("--replace-source", help="replace a copy that came from another location"),
     ] = False,
+    allow_shrink: Annotated[
+        bool,
+        typer.Option(
+            "--allow-shrink", help="replace a copy although its source has shrunk sharply"
+        ),
+    ] = False,
     file: FileOption = None,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     registry: RegistryOption = "",
@@ -118,7 +124,12 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
         target=target, project=file, workspace=workspace, registry=registry, store=store, base=base
     )
     request = FillRequest(
-        names=views or (), models=model or (), at=at, replace_source=replace_source, rebuild=rebuild
+        names=views or (),
+        models=model or (),
+        at=at,
+        replace_source=replace_source,
+        allow_shrink=allow_shrink,
+        rebuild=rebuild,
     )
     if follow:
         from sluice.services.features.following import follow_features

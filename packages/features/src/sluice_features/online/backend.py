@@ -13,6 +13,8 @@ VIEW_PREFIX = "view:"
 """Followed by a digest, it names the table that model servers read."""
 FILL_PREFIX = "fill:"
 """Followed by a digest and a random suffix, it names the table that a running fill writes."""
+SIZE_PREFIX = "size:"
+"""Followed by a digest, it names the table with the recent sizes of a view's source."""
 
 
 class Change(NamedTuple):

@@ -17,7 +17,7 @@ from sluice_features.online.keys import encode_keys
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import CLOCK_TOLERANCE, ViewStatus
 from sluice_features.online.store import OnlineStore
-from sluice_features.online.writer import SelectErased, read_clock, write_view
+from sluice_features.online.writer import Check, SelectErased, read_clock, write_view
 from sluice_features.sql.buckets import split_events
 from sluice_features.sql.events import build_events, name_column, parse_select
 from sluice_features.sql.online import build_counts, build_values
@@ -37,6 +37,7 @@ def fill_store(
     *,
     replace_source: bool = False,
     select_erased: SelectErased = lambda _: (),
+    check: Check = lambda _: None,
 ) -> ViewStatus | None:
     """Replace a view's copy with the events that are visible at `request.as_of`.
 
@@ -47,6 +48,7 @@ def fill_store(
         request: The view, the time and the description of the source. The fill adds the counts.
         replace_source: Whether to accept a copy that was filled from another source.
         select_erased: Selects further keys to leave out.
+        check: Can refuse the new copy before it is served.
 
     Returns:
         The stored status, or None if the store has a more recent copy.
@@ -71,6 +73,7 @@ def fill_store(
             _pack(spec, rows),
             replace_source=replace_source,
             select_erased=select_erased,
+            check=check,
         )
 
 

@@ -47,6 +47,8 @@ class ViewStatus(BaseModel):
     """The resolved location of the source, without credentials."""
     base: str = ""
     """Where the source's path starts if it is relative."""
+    origin: str = ""
+    """The store's file during the fill, or else the host of the fill. It reveals a later move."""
     snapshot: str = ""
     """The digest or version of the source's content. With `stream`, the offsets to read next."""
     owner: str | None = None
@@ -75,6 +77,8 @@ class ViewStatus(BaseModel):
     """Keys that were left out because they were erased, although the source still has them."""
     largest_value: int = 0
     """The size in bytes of the largest value of one key."""
+    shrinkage: str = ""
+    """How the source had shrunk, if a later fill was refused for that reason."""
     stream: StreamStatus | None = None
     """Set if the source is a topic. `events` and `late_events` then count from `started_at`."""
 

@@ -9,7 +9,7 @@ from typing import Any, Final, Self
 from sluice_base.text import Text
 
 from sluice_features.definition import ViewSpec
-from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
+from sluice_features.online.backend import FILL_PREFIX, SIZE_PREFIX, STATUS, VIEW_PREFIX, Backend
 from sluice_features.online.erasures import Erasures
 from sluice_features.online.errors import ViewNotFilledError
 from sluice_features.online.keys import SEPARATOR, encode_keys, encode_part, parse_part
@@ -98,7 +98,8 @@ class OnlineStore:
 
     def drop(self, digest: str) -> None:
         """Delete a view's copy, and what its unfinished fills have written."""
-        for table in (VIEW_PREFIX + digest, *self.backend.list_tables(FILL_PREFIX + digest)):
+        staged = self.backend.list_tables(FILL_PREFIX + digest)
+        for table in (VIEW_PREFIX + digest, SIZE_PREFIX + digest, *staged):
             self.backend.drop(table)
 
     def list_key_names(self) -> set[str]:

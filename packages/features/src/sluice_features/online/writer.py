@@ -22,6 +22,8 @@ ABANDONED_AFTER = 10 * 60 * 1_000_000
 """The microseconds without a write after which a fill is assumed to have been killed."""
 SelectErased = Callable[[Sequence[bytes]], Collection[bytes]]
 """Returns the fields to leave out, in addition to those that the store has recorded as erased."""
+Check = Callable[[ViewStatus], None]
+"""Raises `StoreError` if a complete new copy must not replace the served one."""
 
 
 def read_clock() -> int:
@@ -37,6 +39,7 @@ def write_view(
     replace_source: bool = False,
     clock: Callable[[], int] = read_clock,
     select_erased: SelectErased = lambda _: (),
+    check: Check = lambda _: None,
 ) -> ViewStatus | None:
     """Store a view's fields and values, unless the store has a more recent copy.
 
@@ -54,7 +57,7 @@ def write_view(
     try:
         for fields, values in batches:
             fill.write(fields, values, select_erased(fields))
-        return fill.commit()
+        return fill.commit(check)
     finally:
         with contextlib.suppress(StoreError):  # a later fill removes the table
             backend.drop(fill.staged)
@@ -142,7 +145,7 @@ class _Fill:
         )
         self._backend.put(self.staged, [STATUS, *fields], [self._status.pack(), *values])
 
-    def commit(self) -> ViewStatus | None:
+    def commit(self, check: Check) -> ViewStatus | None:
         """Rename the table. Another fill or an erasure in the meantime causes another attempt."""
         while not self.is_superseded(current := self.read_current()):
             self._apply_new_erasures(current)
@@ -150,6 +153,7 @@ class _Fill:
             if self._backend.count(self.staged) != self._keys + 1:
                 self._require_superseded()
                 break
+            check(self._status)
             expected = {self._table: current, erasures.TABLE: self._erasures.version}
             if self._backend.replace(self._table, self.staged, self._keys + 1, expected):
                 self._drop_superseded_fills()

@@ -39,6 +39,7 @@ class FillRequest:
     models: Sequence[str] = ()
     at: datetime | str | None = None
     replace_source: bool = False
+    allow_shrink: bool = False
     rebuild: bool = False
 
 
@@ -60,6 +61,7 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
                 warn(gap.message)
         if views := select_views(found, request.names):
             prepare_store(scope, store)
+        views = [replace(view, allow_shrink=request.allow_shrink) for view in views]
         options = {"replace_source": request.replace_source, "rebuild": request.rebuild}
         erasures = partial(read_target_erasures, scope.target)
         for result in fill_views(store, views, at, read_erasures=erasures, **options):
@@ -89,7 +91,7 @@ def fill_repeatedly(
     while True:
         began = time.monotonic()
         yield from fill_or_warn(scope, request)
-        request = replace(request, replace_source=False, rebuild=False)
+        request = replace(request, replace_source=False, allow_shrink=False, rebuild=False)
         sleep(max(began + seconds - time.monotonic(), 0))
 
 

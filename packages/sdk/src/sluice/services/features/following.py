@@ -59,9 +59,10 @@ def follow_features(
     Raises:
         InvalidInputError: The request has a fixed time.
     """
-    if request.at is not None or request.rebuild:
+    if request.at is not None or request.rebuild or request.allow_shrink:
         raise InvalidInputError(
-            "--follow cannot be combined with --at or --rebuild", code="ConflictingArguments"
+            "--follow cannot be combined with --at, --rebuild or --allow-shrink",
+            code="ConflictingArguments",
         )
     seconds = None if every is None else parse_interval(request, every)
     with ExitStack() as stack:

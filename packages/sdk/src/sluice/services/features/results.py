@@ -10,7 +10,7 @@ from sluice_features.online import ViewStatus
 from sluice_features.online.keys import MICROSECOND, to_datetime
 from sluice_features.online.status import shorten_digest
 
-State = Literal["ok", "stale", "missing", "incomplete"]
+State = Literal["ok", "stale", "missing", "incomplete", "refused"]
 STOPPED_AFTER: Final = 60 * 1_000_000
 """The age in microseconds from which a followed view without `max_lag` is stale."""
 
@@ -23,6 +23,7 @@ class FeatureView:
         name: The name of the view. Each change of its definition has the same name.
         digest: Identifies the definition.
         state: `missing` if the store has no copy, `stale` if the copy is older than `max_lag`,
+            `refused` if the last fill found a source that had shrunk sharply,
             `incomplete` if it lacks events from the future, and otherwise `ok`.
             For a followed view without `max_lag`, the limit is one minute.
         owner: The team or person who maintains the view.
@@ -125,4 +126,6 @@ def describe_view(
 def _find_state(status: ViewStatus, now: int, max_age: int | None) -> State:
     if max_age and now - status.as_of > max_age:
         return "stale"
+    if status.shrinkage:
+        return "refused"
     return "incomplete" if status.lead else "ok"

@@ -44,6 +44,7 @@ _CALLS: Final = {
     "retrain --list": "client.retrainings({})",
     "features fill": "client.fill_features()",
     "features fill --replace-source": "client.fill_features(replace_source=True)",
+    "features fill --allow-shrink": "client.fill_features([{}], allow_shrink=True)",
     "features prune": "client.prune_features()",
     "approvals": "client.approval_request({})",
     "reject": "client.reject()",

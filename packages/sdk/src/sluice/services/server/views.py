@@ -40,7 +40,7 @@ def fill_on_resolve(resolve: Resolve, store_url: str, workspace: Path) -> Resolv
 
 def _fill_missing(package: ModelPackage, store_url: str, workspace: Path) -> None:
     """Fill the views, unless their folder is unknown. The server then reports how to fill them."""
-    from sluice_components.materialize import stage  # noqa: PLC0415 - slow to import
+    from sluice_components.materialize import relocation, stage  # noqa: PLC0415 - slow to import
     from sluice_components.materialize.views import list_package_views  # noqa: PLC0415 - the same
 
     project = package.lineage.get("parameters", {}).get("values", {}).get("name", "")
@@ -48,6 +48,8 @@ def _fill_missing(package: ModelPackage, store_url: str, workspace: Path) -> Non
         return
     with open_store(store_url, timeout=stage.FILL_TIMEOUT_SECONDS) as store:
         for view in list_package_views(package, base):
-            if store.status(view.spec) is None:
+            if status := store.status(view.spec):
+                relocation.record_move(store, view, status)
+            else:
                 logger.info("Filling the view %s from %s", view.spec.name, view.address)
                 stage.fill_and_log(store, [view])
