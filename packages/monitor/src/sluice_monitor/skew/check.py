@@ -11,12 +11,13 @@ from typing import Final
 from pydantic import ValidationError
 from sluice_components.personal import HIDDEN
 from sluice_core.api.modelmonitor import SkewExample
-from sluice_features.online.keys import to_datetime
+from sluice_features.online.keys import to_datetime, to_microseconds
 from sluice_ledger.served_rows import RowCheck, SkewVerdict, WaitingRow, digest_entity
 from sluice_package.logged_features import Cell, LoggedLookup, LoggedRow, LoggedViews
 from sluice_package.views import PackagedView
 
 from sluice_monitor.skew.classify import Key, SourceState, find_worst
+from sluice_monitor.skew.lag import AHEAD_AFTER, OVERDUE_AFTER, Lag, measure_error
 from sluice_monitor.skew.offline_view import CheckedLookup
 from sluice_monitor.skew.report import Period, choose_examples
 from sluice_monitor.skew.sources import OfflineViews
@@ -49,10 +50,17 @@ class CheckedRow:
     doubt: str = ""
     is_early: bool = False
     """Whether a source has not caught up with the store yet."""
+    lag_errors: dict[str, float] = field(default_factory=dict)
+    """The relative error of each lagging feature."""
+    lag_at: int = 0
+    """The time for which those features were looked up."""
+    is_overdue: bool = False
 
-    def to_check(self) -> RowCheck:
-        """Return the verdict for the ledger."""
+    def to_check(self, *, accept_lag: bool = True) -> RowCheck:
+        """Return the verdict for the ledger. Lag that is not accepted proves nothing to a gate."""
         verdict = find_worst(self.verdicts.values()) if self.verdicts else SkewVerdict.UNCHECKED
+        if verdict is SkewVerdict.LAG and not accept_lag:
+            verdict = SkewVerdict.UNKNOWN
         return RowCheck(sequence=self.sequence, verdict=verdict, culprit=self.culprit)
 
 
@@ -75,6 +83,7 @@ def check_rows(
         found = offline.check(view, lookups, is_personal=is_personal)
         for (result, _), (key, lookup), one in zip(valid, lookups, found, strict=True):
             _add_lookup(result, view, key, one)
+            _add_lag(result, view, lookup, one)
             result.examples += _list_examples(logged, view, key, lookup, one)
     return checked
 
@@ -92,6 +101,7 @@ def summarize(rows: Sequence[CheckedRow], now: datetime) -> Period:
         features=dict(features),
         examples=choose_examples(one for row in reversed(rows) for one in row.examples),
         doubt=next((row.doubt for row in reversed(rows) if row.doubt), ""),
+        lag=sum((_count_lag(row, now) for row in rows if row.lag_errors), Lag()),
     )
 
 
@@ -116,6 +126,20 @@ def _add_lookup(row: CheckedRow, view: PackagedView, key: Key, found: CheckedLoo
         row.culprit = digest_entity(json.dumps([view.digest, *key]))
     elif worst in {SkewVerdict.UNKNOWN, SkewVerdict.UNCHECKED}:
         row.doubt = f"view {view.name}: {_DOUBTS[found.source]}"
+
+
+def _add_lag(
+    row: CheckedRow, view: PackagedView, lookup: LoggedLookup, found: CheckedLookup
+) -> None:
+    for name in (name for name, one in found.verdicts.items() if one is SkewVerdict.LAG):
+        row.lag_errors[name] = measure_error(lookup.values[name], found.offline[name])
+        row.lag_at = max(row.lag_at, lookup.at)
+        row.is_overdue |= lookup.at - lookup.fill.as_of > (view.max_lag or OVERDUE_AFTER)
+
+
+def _count_lag(row: CheckedRow, now: datetime) -> Lag:
+    is_ahead = row.lag_at > to_microseconds(now) + AHEAD_AFTER
+    return Lag(rows=1, ahead=is_ahead, overdue=row.is_overdue, errors=row.lag_errors)
 
 
 def _list_examples(

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import reduce
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict
@@ -22,6 +23,7 @@ from sluice_ledger.served_rows import SkewVerdict
 
 from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
+from sluice_monitor.skew.lag import Lag, judge_lag
 
 RECENT_ROWS, PERIOD_ROWS = 5000, 500
 RECENT_TIME, PERIOD_TIME = timedelta(days=1), timedelta(hours=1)
@@ -44,6 +46,7 @@ class Period(BaseModel):
     examples: tuple[SkewExample, ...] = ()
     doubt: str = ""
     """Why some rows are unknown."""
+    lag: Lag = Lag()
 
     def merge(self, later: "Period") -> "Period":
         """Return the sums of both periods, with the latest examples of as many features as fit."""
@@ -57,6 +60,7 @@ class Period(BaseModel):
             },
             examples=choose_examples([*later.examples, *self.examples]),
             doubt=later.doubt or self.doubt,
+            lag=self.lag + later.lag,
         )
 
 
@@ -80,13 +84,22 @@ class SkewReport(BaseModel):
             del periods[0]
         return self.model_copy(update={"periods": tuple(periods)})
 
+    def assess_lag(self, importances: Mapping[str, float], inputs: int = 0) -> Finding | None:
+        """Return any alarm about lag, given the importances of some of the model's `inputs`."""
+        if not self.periods:
+            return None
+        whole = reduce(Period.merge, self.periods)
+        if not any(importances.values()) or importances.keys().isdisjoint(whole.features):
+            importances, inputs = {}, len(whole.features)
+        other = max(1 - sum(importances.values()), 0) / max(inputs - len(importances), 1)
+        weights = {name: importances.get(name, other) for name in whole.features}
+        return judge_lag(whole.lag, _total(whole.rows), weights)
+
     def to_status(self, revision: str) -> SkewStatus:
         """Return the shares of the recent rows, with the worst features first."""
         if not self.periods:
             return SkewStatus(revision=revision, problem=self.problem)
-        whole, *others = self.periods
-        for one in others:
-            whole = whole.merge(one)
+        whole = reduce(Period.merge, self.periods)
         features = sorted(
             (FeatureSkewStatus(name=name, **_divide(one)) for name, one in whole.features.items()),
             key=lambda one: (-one.wrong, -one.unknown, -one.lag, one.name),
@@ -113,12 +126,15 @@ def choose_examples(examples: Iterable[SkewExample]) -> tuple[SkewExample, ...]:
     return tuple(one for _, one in sorted(ranked, key=lambda pair: pair[0])[:MAX_SKEW_EXAMPLES])
 
 
-def judge_skew(status: SkewStatus, now: datetime) -> Finding:
-    """Return the finding for a revision. Only wrong rows raise an alarm."""
+def judge_skew(status: SkewStatus, now: datetime, lag: Finding | None = None) -> Finding:
+    """Return the finding for a revision. An alarm about wrong rows precedes one about `lag`."""
     is_recent = status.checked_at is not None and now - status.checked_at < RECENT_TIME
     rows = f"the latest {format_count(status.rows, 'sampled row')}"
     if is_recent and status.wrong > MAX_WRONG_SHARE:
-        return _judge_wrong(status, rows)
+        wrong = _judge_wrong(status, rows)
+        return wrong if wrong.alarm else lag or wrong
+    if is_recent and lag:
+        return lag
     if status.problem:
         return _build_unknown("SourceUnavailable", f"Features are not checked: {status.problem}")
     if not is_recent:

@@ -11,6 +11,7 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.served_rows import SkewVerdict, WaitingRow
 from sluice_package.logged_features import LoggedViews
 
+from sluice_monitor.skew.lag import PERSISTENT
 from sluice_monitor.skew.report import SkewReport
 
 if TYPE_CHECKING:
@@ -69,9 +70,12 @@ class RevisionSkew:
             self._save(report, "the monitor cannot read the revision's views; upgrade the monitor")
             return
         final = self._drop_early(checked, now)
-        checks = [one.to_check() for one in final]
+        period = summarize(final, now)
+        lag = report.add(period).assess_lag({})
+        doubt = lag.message if lag and lag.reason == PERSISTENT and not lag.is_minor else ""
+        checks = [one.to_check(accept_lag=not doubt) for one in final]
         if self._ledger.record_checks(self._deployment, self._revision, checks):
-            report = report.add(summarize(final, now))
+            report = report.add(period.model_copy(update={"doubt": period.doubt or doubt}))
         elif checks:  # another monitor was faster, and writes the report
             self.load()
             return

@@ -72,7 +72,11 @@ class SkewWatcher:
         if stable is None:
             return replace(found, skew=statuses)
         findings: list[Finding] = [f for f in found.findings if f.signal is not Signal.FEATURE_SKEW]
-        return replace(found, skew=statuses, findings=(*findings, judge_skew(stable, poll.now)))
+        report = self._revisions[stable.revision].skew.report
+        importances = {one.name: one.importance for one in found.inputs}
+        lag = report.assess_lag(importances, found.input_count) if report else None
+        findings.append(judge_skew(stable, poll.now, lag))
+        return replace(found, skew=statuses, findings=tuple(findings))
 
     def wait(self, seconds: float) -> None:
         """Wait for a running check to end."""
