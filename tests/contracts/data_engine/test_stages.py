@@ -192,6 +192,15 @@ def test_a_seeded_split_depends_on_neither_the_engine_nor_the_parts(on_engine, i
         assert sides[1] == pytest.approx(sum(sides) * 0.25, abs=1)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["stratified", "random", "grouped"])
+def test_a_portable_split_gives_the_same_rows(in_memory, on_engine, method):
+    by = {"by": "customer"} if method == "grouped" else {}
+    split = {"method": method, "holdout": 0.25, "portable": True, **by}
+
+    assert on_engine[0].split(split=split) == in_memory[0].split(split=split)
+
+
 def test_too_many_training_rows_are_reduced_to_a_stratified_sample(in_memory, on_engine, engine):
     whole, found = in_memory[0].split(), on_engine[0].split(sample=350)
 

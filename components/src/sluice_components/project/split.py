@@ -16,6 +16,7 @@ from sluice_components.project.field_types import (
     Moment,
     Section,
     Share,
+    is_unset,
 )
 
 
@@ -64,6 +65,8 @@ class StratifiedSplit(Section):
     """Sample at random with the project's seed."""
     holdout: Share
     """Fraction of rows to hold out."""
+    portable: bool = Field(default=False, exclude_if=is_unset)
+    """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
 class RandomSplit(Section):
@@ -73,6 +76,8 @@ class RandomSplit(Section):
     """Sample at random with the project's seed."""
     holdout: Share
     """Fraction of rows to hold out."""
+    portable: bool = Field(default=False, exclude_if=is_unset)
+    """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
 class GroupedSplit(Section):
@@ -87,6 +92,8 @@ class GroupedSplit(Section):
     """
     holdout: Share
     """Fraction of groups to hold out."""
+    portable: bool = Field(default=False, exclude_if=is_unset)
+    """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
 Split = Annotated[

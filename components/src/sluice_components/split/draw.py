@@ -1,4 +1,4 @@
-"""Chooses the hold-out of a table of parts in SQL.
+"""Chooses the hold-out of a table of parts in SQL, and the same one in memory.
 
 The queries read the table `owners`, which has the row id, the hash of the row's owner as `c0` and
 its class as `c1`. Owners are ranked by a seeded hash instead of a random generator, so the result
@@ -6,6 +6,7 @@ depends neither on the engine nor on the division into parts.
 """
 
 import math
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
@@ -22,7 +23,7 @@ from sluice_components.plural import format_count
 from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.split.plan import SplitPlan
 from sluice_components.split.sample import allocate
-from sluice_components.split.strategies import refuse_small_class
+from sluice_components.split.strategies import RowSplit, refuse_small_class
 
 
 def hash_owners(frame: pd.DataFrame, plan: SplitPlan) -> NDArray[np.int64]:
@@ -43,8 +44,7 @@ def draw_holdout(engine: Engine, plan: SplitPlan, classes: Mapping[Any, int]) ->
     Raises:
         TargetError: There are too few distinct rows or groups.
     """
-    # A group counts for its rarest class.
-    names = sorted(classes, key=lambda name: (classes[name], name)) if is_stratified(plan) else [0]
+    names = _list_strata(plan, classes)
     engine.add_table("strata", pa.table({"c1": names, "stratum": np.arange(len(names))}))
     store_rows(
         engine,
@@ -52,9 +52,7 @@ def draw_holdout(engine: Engine, plan: SplitPlan, classes: Mapping[Any, int]) ->
         "SELECT c0, MIN(stratum) AS stratum FROM owners JOIN strata USING (c1) GROUP BY c0",
     )
     sizes = dict(sorted(fetch_rows(engine, "SELECT stratum, COUNT(*) FROM units GROUP BY stratum")))
-    if is_stratified(plan) and not isinstance(plan.split, GroupedSplit):
-        for stratum in (stratum for stratum, size in sizes.items() if size == 1):
-            raise refuse_small_class(names[stratum], plan.target.name)
+    _require_divisible(sizes, names, plan)
     quotas = _allocate_holdout(sizes, plan)
     engine.add_table("quotas", pa.table({"stratum": list(quotas), "quota": list(quotas.values())}))
     return store_rows(
@@ -64,6 +62,18 @@ def draw_holdout(engine: Engine, plan: SplitPlan, classes: Mapping[Any, int]) ->
         "(PARTITION BY stratum ORDER BY c0) AS n FROM units) AS ranked JOIN quotas USING (stratum) "
         "WHERE n <= quota) ORDER BY id",
     )
+
+
+def draw_in_memory(frame: pd.DataFrame, plan: SplitPlan) -> RowSplit:
+    """Hold out exactly the rows that `draw_holdout` would, and raise the same errors."""
+    classes = frame[plan.target.name] if is_stratified(plan) else pd.Series(0, index=frame.index)
+    names, owners = _list_strata(plan, classes.value_counts().to_dict()), hash_owners(frame, plan)
+    units = pd.Series(pd.Index(names).get_indexer(pd.Index(classes))).groupby(owners).min()
+    sizes = dict(sorted(Counter(units.tolist()).items()))
+    _require_divisible(sizes, names, plan)
+    is_held = units.groupby(units).cumcount() < units.map(_allocate_holdout(sizes, plan))
+    holdout = np.isin(owners, units.index[is_held])
+    return RowSplit(train=~holdout, holdout=holdout)
 
 
 def find_holdout_start(engine: Engine, split: TemporalSplit, rows: int) -> pd.Timestamp:
@@ -77,6 +87,17 @@ def find_holdout_start(engine: Engine, split: TemporalSplit, rows: int) -> pd.Ti
         f"AS ranked WHERE n = {max(1, round(rows * split.holdout)):d}",
     )
     return pd.Timestamp(start, unit="us")
+
+
+def _list_strata(plan: SplitPlan, classes: Mapping[Any, int]) -> list[Any]:
+    """Return the rarest class first, because a group counts for its rarest class."""
+    return sorted(classes, key=lambda name: (classes[name], name)) if is_stratified(plan) else [0]
+
+
+def _require_divisible(sizes: Mapping[int, int], names: list[Any], plan: SplitPlan) -> None:
+    if is_stratified(plan) and not isinstance(plan.split, GroupedSplit):
+        for stratum in (stratum for stratum, size in sizes.items() if size == 1):
+            raise refuse_small_class(names[stratum], plan.target.name)
 
 
 def _allocate_holdout(sizes: Mapping[int, int], plan: SplitPlan) -> dict[int, int]:

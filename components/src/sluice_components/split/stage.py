@@ -76,6 +76,10 @@ def _choose_rows(frame: pd.DataFrame, plan: SplitPlan) -> RowSplit:
     if isinstance(plan.split, TemporalSplit):
         assert plan.time is not None, "a project with a temporal split has a time column"
         return split_by_time(frame[plan.time], plan.split)
+    if plan.split.portable:
+        from sluice_components.split.draw import draw_in_memory  # noqa: PLC0415 - slow
+
+        return draw_in_memory(frame, plan)
     classes = plan.class_column
     if isinstance(plan.split, GroupedSplit):
         return split_by_owner(frame, classes, plan.split, plan.seed)
