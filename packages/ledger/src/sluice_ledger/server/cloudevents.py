@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, ValidationError
 
+from sluice_ledger.server.media_types import is_json
 from sluice_ledger.validation import format_errors
 
 LABEL_TYPE, KPI_TYPE = "dev.sluice.label.v1", "dev.sluice.kpi.v1"
@@ -27,7 +28,7 @@ class CloudEvent(BaseModel):
     source: NonEmpty
     id: NonEmpty
     time: Annotated[AwareDatetime, Field(strict=False)] | None = None
-    datacontenttype: Literal["application/json"] = "application/json"
+    datacontenttype: str | None = None
     data: dict[str, Any]
 
 
@@ -41,6 +42,8 @@ def parse_event(item: object, event_type: str) -> dict[str, Any]:
         event = CloudEvent.model_validate(item)
     except ValidationError as error:
         raise ValueError(f"CloudEvent: {format_errors(error)}") from None
+    if event.datacontenttype is not None and not is_json(event.datacontenttype):
+        raise ValueError("CloudEvent: datacontenttype: use a JSON type, such as application/json")
     if event.type != event_type:
         raise ValueError(
             f"CloudEvent: type: this endpoint expects {event_type!r}, not {event.type!r}"

@@ -34,6 +34,7 @@ from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.cloudevents import KPI_TYPE, LABEL_TYPE, parse_event
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
+from sluice_ledger.server.media_types import is_json, parse_media_type
 from sluice_ledger.validation import build_refusal, can_keep_columns, can_keep_predictions
 
 BODY_BYTES = 8 << 20
@@ -114,7 +115,9 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     Raises:
         HttpError: The content type or the body as a whole is invalid.
     """
-    media = content_type.partition(";")[0].strip().lower()
+    media = parse_media_type(content_type)
+    if media not in {*_FORMATS, COLUMNS} and is_json(media):
+        media = JSON
     if record_type.path == PREDICTIONS and (whole := _parse_at_once(media, body)) is not None:
         batch = RecordBatch(predictions=tuple(whole), subjects=find_subjects(whole))
         return ParsedBody(batch=batch, positions=tuple(range(len(whole))))
