@@ -8,14 +8,21 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from airflow.sdk import (  # type: ignore[import-not-found]  # only in Airflow's environment
-    BaseHook,
     BaseOperator,
     BaseSensorOperator,
     PokeReturnValue,
 )
-from airflow.sdk.exceptions import AirflowFailException  # type: ignore[import-not-found]
 
 from sluice_client.tasks import Result, Runner, TaskError
+
+try:
+    from airflow.sdk import BaseHook
+except ImportError:  # Airflow 3.0
+    from airflow.hooks.base import BaseHook  # type: ignore[import-not-found]
+try:
+    from airflow.sdk.exceptions import AirflowFailException  # type: ignore[import-not-found]
+except ImportError:  # Airflow 3.0 and 3.1
+    from airflow.exceptions import AirflowFailException  # type: ignore[import-not-found]
 
 __all__ = [
     "SluiceDeployOperator",
