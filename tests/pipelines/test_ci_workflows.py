@@ -82,7 +82,10 @@ def staging(tmp_path, monkeypatch):
 
 def test_actionlint_and_shellcheck_accept_the_github_workflow(repository):
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # has shellcheck
-    command = [find_actionlint(), repository.github]
+    sluice(repository.root, "init", "other", "--ci", "github-server")
+    server = repository.github.with_name("sluice-other.yml")
+    assert server.read_text().count("-artifact@v3") == 2
+    command = [find_actionlint(), repository.github, server]
     done = subprocess.run(command, env={"PATH": path}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 

@@ -1,6 +1,7 @@
 """`sluice init --ci`, the report, and the comment that has it."""
 
 import json
+import subprocess
 from contextlib import nullcontext
 
 import pytest
@@ -10,6 +11,7 @@ from sluice.services.ci import check
 from sluice.services.ci.report import CheckReport, format_report, write_report
 from sluice.services.ci.workflow import parse_requirement
 from support.ci.comment_api import AUTHORS, TOKEN, comment_api
+from support.ci.jobs import run_gitlab_job
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
 
@@ -130,3 +132,29 @@ def test_a_comment_that_cannot_be_posted_names_the_remedy(tmp_path):
         assert_code(post(GITHUB_TOKEN=""), "MissingVariable", "GITHUB_TOKEN")
         assert_code(post(GITHUB_REF="refs/heads/main"), "MissingVariable", "pull request")
         assert "secret" not in post(GITHUB_TOKEN="secret\nvalue")
+
+
+@pytest.mark.parametrize(
+    ("start", "token", "expected"),
+    [
+        ("https://", "t0", "https://x-access-token:t0@"),
+        ("ssh://git@", "t0", "https://x-access-token:t0@"),
+        ("ssh://git@", "", "ssh://git@"),
+    ],
+)
+def test_every_job_installs_from_a_private_repository(tmp_path, start, token, expected):
+    for provider in ("github", "gitlab"):
+        sluice(tmp_path, "init", "churn", "--ci", provider)
+    github, gitlab = (yaml.safe_load((tmp_path / one).read_text()) for one in (GITHUB, GITLAB))
+    steps = [step for job in github["jobs"].values() for step in job["steps"]]
+    scripts = [one["run"] for one in steps if "SLUICE_INSTALL_TOKEN" in one.get("env", ())]
+    scripts = ['pip() { echo "$2"; }', *scripts, *gitlab[".sluice-churn"]["before_script"]]
+    url = "sluice @ git+{}git.example/s@4f2a"
+    variables = {"SLUICE_REQUIREMENT": url.format(start), "SLUICE_INSTALL_TOKEN": token}
+    printed = subprocess.check_output(["bash", "-ec", "\n".join(scripts)], env=variables, text=True)
+    assert printed.splitlines() == [url.format(expected)] * 4
+
+
+def test_the_gitlab_comment_job_passes_without_a_token(tmp_path):
+    sluice(tmp_path, "init", "churn", "--ci", "gitlab")
+    assert not run_gitlab_job(tmp_path / GITLAB, "sluice-churn-comment", SLUICE_REQUIREMENT="s")

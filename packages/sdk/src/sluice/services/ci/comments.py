@@ -99,7 +99,7 @@ def find_thread(environment: Mapping[str, str]) -> Thread:
     if environment.get("GITLAB_CI"):
         project, number = (read(f"CI_MERGE_REQUEST_{one}", where) for one in ("PROJECT_ID", "IID"))
         notes = f"/projects/{project}/merge_requests/{number}/notes"
-        remedy = "set SLUICE_GITLAB_TOKEN to a project access token with the scope api"
+        remedy = "set SLUICE_GITLAB_TOKEN to a project or personal access token with the scope api"
         return Thread(
             api=read("CI_API_V4_URL", where),
             token=read("SLUICE_GITLAB_TOKEN", remedy),

@@ -6,6 +6,8 @@
 #   SLUICE_SIGNING_KEY   optional; signs the package
 # Repository secrets, so that pull requests can be compared with the champion:
 #   MLFLOW_TRACKING_URI and MLFLOW_TRACKING_TOKEN, or REGISTRY_KUBECONFIG
+# A repository secret, if Sluice is installed from a private repository:
+#   SLUICE_INSTALL_TOKEN   an access token that can only read that repository
 name: Sluice @NAME@
 
 on:
@@ -39,7 +41,15 @@ jobs:
         with:
           python-version: "3.12"
       - name: Install Sluice
-        run: pip install "${SLUICE_REQUIREMENT:?set it in the workflow file}"
+        env:
+          SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}
+        run: |
+          requirement="${SLUICE_REQUIREMENT:?set it in the workflow file}"
+          if [ -n "$SLUICE_INSTALL_TOKEN" ]; then
+            requirement="${requirement/git+ssh:\/\/git@/git+https://}"
+            requirement="${requirement/git+https:\/\//git+https://x-access-token:$SLUICE_INSTALL_TOKEN@}"
+          fi
+          pip install "$requirement"
       - name: Validate the data, train, and compare with the champion
         env: # forks get no secrets, and are checked without the champion
           MLFLOW_TRACKING_URI: ${{ secrets.MLFLOW_TRACKING_URI }}
@@ -74,7 +84,15 @@ jobs:
         with:
           python-version: "3.12"
       - name: Install Sluice
-        run: pip install "${SLUICE_REQUIREMENT:?set it in the workflow file}"
+        env:
+          SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}
+        run: |
+          requirement="${SLUICE_REQUIREMENT:?set it in the workflow file}"
+          if [ -n "$SLUICE_INSTALL_TOKEN" ]; then
+            requirement="${requirement/git+ssh:\/\/git@/git+https://}"
+            requirement="${requirement/git+https:\/\//git+https://x-access-token:$SLUICE_INSTALL_TOKEN@}"
+          fi
+          pip install "$requirement"
       - uses: actions/download-artifact@v7
         continue-on-error: true # the comment then states that there is no report
         with:
@@ -103,7 +121,15 @@ jobs:
         with:
           python-version: "3.12"
       - name: Install Sluice
-        run: pip install "${SLUICE_REQUIREMENT:?set it in the workflow file}"
+        env:
+          SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}
+        run: |
+          requirement="${SLUICE_REQUIREMENT:?set it in the workflow file}"
+          if [ -n "$SLUICE_INSTALL_TOKEN" ]; then
+            requirement="${requirement/git+ssh:\/\/git@/git+https://}"
+            requirement="${requirement/git+https:\/\//git+https://x-access-token:$SLUICE_INSTALL_TOKEN@}"
+          fi
+          pip install "$requirement"
       - name: Validate the data, train, and compare with the champion
         env:
           STAGING_KUBECONFIG: ${{ secrets.STAGING_KUBECONFIG }}

@@ -5,9 +5,11 @@
 #   STAGING_KUBECONFIG    required; its context selects the namespace
 #   SLUICE_SIGNING_KEY    optional; signs the package
 # A masked variable with the environment scope `sluice-comment`:
-#   SLUICE_GITLAB_TOKEN   a project access token with the role Reporter and the scope api
+#   SLUICE_GITLAB_TOKEN   optional; a project or personal access token of a Reporter, scope api
 # Variables so that merge requests can be compared with the champion:
 #   MLFLOW_TRACKING_URI and MLFLOW_TRACKING_TOKEN, or REGISTRY_KUBECONFIG (type File)
+# A masked variable, if Sluice is installed from a private repository:
+#   SLUICE_INSTALL_TOKEN  an access token that can only read that repository
 .sluice-@NAME@:
   image: python:3.12
   timeout: 1h
@@ -15,7 +17,13 @@
     SLUICE_REQUIREMENT: @REQUIREMENT@ # what pip installs, such as "sluice @ git+URL@COMMIT"
     SLUICE_PROJECT: @PROJECT@
   before_script:
-    - pip install "${SLUICE_REQUIREMENT:?set it in the pipeline file}"
+    - |
+      requirement="${SLUICE_REQUIREMENT:?set it in the pipeline file}"
+      if [ -n "$SLUICE_INSTALL_TOKEN" ]; then
+        requirement="${requirement/git+ssh:\/\/git@/git+https://}"
+        requirement="${requirement/git+https:\/\//git+https://x-access-token:$SLUICE_INSTALL_TOKEN@}"
+      fi
+      pip install "$requirement"
 
 # A fork's pipeline has none of the variables, and is checked without the champion.
 sluice-@NAME@-check:
@@ -48,7 +56,12 @@ sluice-@NAME@-comment:
         && $CI_MERGE_REQUEST_SOURCE_PROJECT_ID == $CI_MERGE_REQUEST_PROJECT_ID
       when: always
   script:
-    - sluice ci comment @NAME@ --commit "${CI_MERGE_REQUEST_SOURCE_BRANCH_SHA:-$CI_COMMIT_SHA}"
+    - |
+      if [ -z "$SLUICE_GITLAB_TOKEN" ]; then
+        echo "SLUICE_GITLAB_TOKEN is not set, so the report is only an artifact of the check" >&2
+        exit 0
+      fi
+      sluice ci comment @NAME@ --commit "${CI_MERGE_REQUEST_SOURCE_BRANCH_SHA:-$CI_COMMIT_SHA}"
   after_script:
     - rm -rf build/report # without a checkout, a runner could keep it for the next job
 

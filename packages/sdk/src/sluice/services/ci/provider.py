@@ -7,4 +7,5 @@ class Provider(StrEnum):
     """A CI system."""
 
     GITHUB = "github"
+    GITHUB_SERVER = "github-server"
     GITLAB = "gitlab"

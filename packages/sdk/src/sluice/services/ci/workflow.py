@@ -17,6 +17,15 @@ from sluice.services.project import require_name
 
 _GITLAB_MAIN: Final = ".gitlab-ci.yml"
 _PLACEHOLDER: Final = re.compile(r"@(NAME|PROJECT|REQUIREMENT)@")
+_SERVER_CHANGES: Final = {
+    "--ci github": "--ci github-server",
+    "ubuntu-latest": "[self-hosted, linux]",
+    r"checkout@v\d+": "checkout@v4",
+    r"setup-python@v\d+": "setup-python@v5",
+    r"-artifact@v\d+": "-artifact@v3-node20",
+    r" +overwrite: true\n": "",
+}
+"""GitHub Enterprise Server has no hosted runners, older actions and an older artifact service."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,9 +84,8 @@ def plan_workflow(provider: Provider, name: str, project: Path) -> Workflow:
             code="UnsafeProjectPath",
         )
     values = {"NAME": name, "PROJECT": _quote(relative), "REQUIREMENT": _quote(requirement)}
-    template = files(__package__).joinpath(f"{provider}.yml").read_text(encoding="utf-8")
-    text = _PLACEHOLDER.sub(lambda found: values[found[1]], template)
-    folder = ".github/workflows" if provider is Provider.GITHUB else ".gitlab"
+    text = _PLACEHOLDER.sub(lambda found: values[found[1]], _read_template(provider))
+    folder = ".gitlab" if provider is Provider.GITLAB else ".github/workflows"
     own = f"{folder}/sluice-{name}.yml"
     _refuse_other_content(root / own, text)
     texts, advice = {root / own: text}, [f"add the secrets that are listed at the top of {own}"]
@@ -114,6 +122,15 @@ def parse_requirement(direct_url: str) -> str:
     host = url.netloc.rpartition("@")[2]
     netloc = f"git@{host}" if url.scheme == "ssh" else host
     return f"sluice @ {source['vcs']}+{url.scheme}://{netloc}{url.path}@{source['commit_id']}"
+
+
+def _read_template(provider: Provider) -> str:
+    if provider is not Provider.GITHUB_SERVER:
+        return files(__package__).joinpath(f"{provider}.yml").read_text(encoding="utf-8")
+    text = _read_template(Provider.GITHUB)
+    for pattern, replacement in _SERVER_CHANGES.items():
+        text = re.sub(pattern, replacement, text)
+    return text
 
 
 def _find_root(project: Path) -> Path:
