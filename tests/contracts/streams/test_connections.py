@@ -3,10 +3,15 @@
 import socket
 
 import pytest
-from sluice_topics.address import Brokers
+from confluent_kafka import Producer
+from sluice_topics.address import Brokers, Topic
 from sluice_topics.cluster import Cluster
 from sluice_topics.errors import TopicError
+from sluice_topics.ranges import TopicVersion
+from sluice_topics.reading import iter_records
+from sluice_topics.settings import build_producer_settings
 from support.kafka.broker import PASSWORD, USERNAME
+from support.kafka.tokens import run_token_server
 from support.serving.process import free_ports
 
 LOGIN = {"SLUICE_KAFKA_USERNAME": USERNAME, "SLUICE_KAFKA_PASSWORD": PASSWORD}
@@ -98,3 +103,37 @@ def test_silent_server_times_out():
 def test_one_refused_bootstrap_server_is_tolerated(broker, topic):
     brokers = Brokers.parse(f"kafka://127.0.0.1:{free_ports(1)[0]},{broker.address}")
     assert Cluster(brokers, {}).describe(topic).offsets == {0: (0, 2)}
+
+
+@pytest.fixture
+def oauth(trust):
+    with run_token_server() as url:
+        yield (
+            LOGIN
+            | trust
+            | {"SLUICE_KAFKA_OAUTH_TOKEN_URL": url, "SLUICE_KAFKA_OAUTH_SCOPE": "kafka"}
+        )
+
+
+def test_oauth_client_writes_gzip_in_a_transaction_and_reads_it(broker, oauth):
+    cluster, name = connect(broker, "SASL_SSL", oauth), broker.create_topic()
+    environment = oauth | {"SLUICE_KAFKA_COMPRESSION": "gzip"}
+    producer = Producer(
+        build_producer_settings(cluster.brokers, environment, transactional_id=name)
+    )
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(name, b"a" * 1000)
+    producer.commit_transaction(60)
+    version = TopicVersion(topic_id=cluster.describe(name).id, ranges={0: (0, 1)})
+    ((message,),) = iter_records(Topic(cluster.brokers, name), version, oauth)
+    assert message.value() == b"a" * 1000
+    (segment,) = broker.certificate.parent.glob(f"data/{name}-0/*.log")
+    assert b"\x1f\x8b\x08" in segment.read_bytes()
+
+
+@pytest.mark.parametrize("name", ["PASSWORD", "OAUTH_SCOPE"])
+def test_oauth_refusal_of_the_issuer_or_the_broker_is_reported(broker, topic, oauth, name):
+    error = fail(connect(broker, "SASL_SSL", oauth | {f"SLUICE_KAFKA_{name}": "hunter2"}), topic)
+    assert error.code == "KafkaAuthentication"
+    assert "hunter2" not in str(error)

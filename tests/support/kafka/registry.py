@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import unquote, urlsplit
+from uuid import UUID
 
 import fastavro
 
@@ -34,7 +35,7 @@ class Registry:
     def add(self, subject: str, entry: dict[str, Any]) -> dict[str, Any]:
         version = 1 + sum(one["subject"] == subject for one in self.entries)
         numbers = {"subject": subject, "version": version, "id": len(self.entries) + 1}
-        self.entries.append(entry | numbers)
+        self.entries.append(entry | numbers | {"guid": str(UUID(int=numbers["id"]))})
         return self.entries[-1]
 
     def build_serializer(self, schema: dict[str, Any]) -> Any:
@@ -58,9 +59,13 @@ class Registry:
                 wanted = {"subject": subject, "version": int(version)}
             case ["schemas", "ids", number]:
                 wanted = {"id": int(number)}
+            case ["schemas", "guids", guid]:
+                wanted = {"guid": guid}
             case _:
                 return 404, {"error_code": 404, "message": "HTTP 404 Not Found"}
         found = [one for one in self.entries if wanted.items() <= one.items()]
+        if found and found[0].get("schemaType") == "PROTOBUF" and "format=serialized" not in path:
+            return 200, found[0] | {"schema": 'syntax = "proto3";'}
         return (200, found[0]) if found else (404, {"error_code": 40403, "message": "not found"})
 
 

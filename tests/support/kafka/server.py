@@ -68,13 +68,16 @@ ssl.keystore.location={folder}/keystore.pem
 ssl.truststore.type=PEM
 ssl.truststore.location={folder}/certificate.pem
 listener.name.ssl.ssl.client.auth=required
-sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
 connection.failed.authentication.delay.ms=0
 """
 LOGIN_MODULES = {
     "plain": f'plain.PlainLoginModule required user_{USERNAME}="{PASSWORD}"',
     "scram-sha-256": "scram.ScramLoginModule required",
     "scram-sha-512": "scram.ScramLoginModule required",
+    # It checks the expiry and the scope of unsigned tokens.
+    "oauthbearer": 'oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="b" '
+    'unsecuredValidatorRequiredScope="kafka"',
 }
 
 

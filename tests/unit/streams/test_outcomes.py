@@ -27,6 +27,9 @@ class Message:
     def value(self):
         return orjson.dumps(self.fields)
 
+    def headers(self):
+        return None
+
     def timestamp(self):
         return 1, 7000
 

@@ -2,11 +2,12 @@
 
 import json
 from datetime import UTC, datetime
+from uuid import UUID
 
 import pytest
 from sluice_topics.errors import TopicError
 from sluice_topics.formats import Decoder
-from support.kafka.registry import encode_avro, run_registry
+from support.kafka.registry import LOGIN, encode_avro, run_registry
 
 TIME = {"type": "long", "logicalType": "timestamp-millis"}
 
@@ -119,3 +120,40 @@ def test_wrong_registry_setting_does_not_blame_the_record(registry, name, code):
         Decoder(settings | {variable: f"{settings[variable]}/wrong"}).decode(frame(1, b"\2"))
     assert raised.value.code == code
     assert "s3cret" not in str(raised.value)
+
+
+@pytest.mark.parametrize("prefix", [frame(3, b""), b"\1" + UUID(int=3).bytes])
+def test_union_of_nested_references_is_found_by_id_or_guid_in_prefix_or_header(registry, prefix):
+    place, order = ({"name": f"shop.{n}", "subject": n, "version": 1} for n in ("Place", "Order"))
+    registry.add("Place", {"schema": json.dumps(build_schema("Place", floor="int"))})
+    registry.add("Order", {"schema": json.dumps(build_schema(to="Place")), "references": [place]})
+    registry.add("all", {"schema": '["shop.Order", "shop.Place"]', "references": [order, place]})
+    decoder = Decoder(registry.environment)
+    assert decoder.decode(prefix + b"\0\6") == {"to": {"floor": 3}}
+    assert decoder.decode(b"\2\6", prefix) == {"floor": 3}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["prefix", "header"])
+def test_protobuf_of_confluents_serializer_is_read(registry, place):
+    from confluent_kafka import schema_registry  # noqa: PLC0415 - slow
+    from confluent_kafka.schema_registry.protobuf import ProtobufSerializer  # noqa: PLC0415 - slow
+    from confluent_kafka.serialization import SerializationContext  # noqa: PLC0415 - slow
+    from google.rpc.context.attribute_context_pb2 import AttributeContext  # noqa: PLC0415 - slow
+
+    fields = {"size": 2**60 + 1, "headers": {"a": "b"}, "time": datetime(2026, 1, 2, tzinfo=UTC)}
+    client = schema_registry.SchemaRegistryClient(
+        {"url": registry.url, "basic.auth.user.info": LOGIN}
+    )
+    options = {"schema.id.serializer": getattr(schema_registry, f"{place}_schema_id_serializer")}
+    context, nested = SerializationContext("orders", "value", []), AttributeContext.Response
+    value = ProtobufSerializer(nested, client, options)(nested(**fields), context)
+    decoder, header = Decoder(registry.environment), dict(context.headers).get("__value_schema_id")
+    assert decoder.decode(value, header) == fields | {"code": 0, "backend_latency": None}
+    assert decoder.decode(value[:-1], header).code == "NotProtobuf"
+
+
+def test_nan_outside_strings_can_be_a_missing_value():
+    value = rb'{"a": NaN, "b": "\" NaN"}'
+    assert Decoder({}, allow_nan=True).decode(value) == {"a": None, "b": '" NaN'}
+    assert Decoder({}).decode(value).code == "NotJson"

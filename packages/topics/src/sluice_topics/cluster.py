@@ -12,7 +12,11 @@ from confluent_kafka import (
     TopicCollection,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
+from confluent_kafka.admin import (  # type: ignore[attr-defined]
+    AdminClient,
+    ConfigResource,
+    OffsetSpec,
+)
 
 from sluice_topics.address import Brokers
 from sluice_topics.errors import TopicError
@@ -38,9 +42,10 @@ def explain_error(error: KafkaError, brokers: Brokers, topic: str = "") -> Topic
         message = f"{subject} does not exist. Check its name, or create it"
         return TopicError(message, code="UnknownTopic")
     if error.name() in {"_AUTHENTICATION", "SASL_AUTHENTICATION_FAILED"}:
+        other = "OAUTH_*" if "token" in detail else "MECHANISM"
         return TopicError(
             f"Authentication to {where} failed ({detail}). "
-            f"Check {PREFIX}USERNAME, {PREFIX}PASSWORD and {PREFIX}MECHANISM",
+            f"Check {PREFIX}USERNAME, {PREFIX}PASSWORD and {PREFIX}{other}",
             code="KafkaAuthentication",
         )
     if error.code() in _FORBIDDEN:
@@ -104,6 +109,15 @@ class Cluster:
         # Kafka's own tools show the id in the URL-safe alphabet.
         topic_id = str(found.topic_id).replace("+", "-").replace("/", "_")
         return TopicState(id=topic_id, offsets=offsets)
+
+    def is_compacted(self, topic: str) -> bool:
+        """Return whether a topic is compacted, or False if its configuration cannot be read."""
+        wanted = [ConfigResource("topic", topic)]
+        (pending,) = self._admin.describe_configs(wanted, request_timeout=self._timeout).values()
+        try:
+            return "compact" in (self._wait(pending, topic)["cleanup.policy"].value or "")
+        except (TopicError, KeyError):  # it needs a permission that reading does not
+            return False
 
     def find_offsets(
         self, topic: str, partitions: Iterable[int], milliseconds: int

@@ -8,7 +8,14 @@ PARTITION: Final = "_kafka_partition"
 OFFSET: Final = "_kafka_offset"
 METADATA: Final = (KEY, TIMESTAMP, PARTITION, OFFSET)
 """The columns that every record has in addition to its fields."""
-_LAST_MILLISECOND: Final = 253_402_300_799_999
+CHANGED_AT: Final = "_kafka_changed_at"
+"""In a change topic, when a version of a row was written."""
+OPERATION: Final = "_kafka_operation"
+REPLACED_AT: Final = "_kafka_replaced_at"
+REPLACED_BY: Final = ("_kafka_replaced_partition", "_kafka_replaced_offset")
+"""The position of the record that has replaced or deleted a version."""
+ALL_METADATA: Final = (*METADATA, CHANGED_AT, OPERATION, REPLACED_AT, *REPLACED_BY)
+LAST_MILLISECOND: Final = 253_402_300_799_999
 """The end of the year 9999. A later timestamp was written in the wrong unit."""
 
 
@@ -26,4 +33,13 @@ def format_key(key: bytes | None) -> str | None:
 def read_timestamp(message: Any) -> int | None:
     """Return a message's timestamp in milliseconds since 1970, or None if it has no valid one."""
     time: int = message.timestamp()[1]
-    return time if 0 <= time <= _LAST_MILLISECOND else None
+    return time if 0 <= time <= LAST_MILLISECOND else None
+
+
+def read_header(message: Any, name: str) -> bytes | None:
+    """Return the first header of a message that has this name."""
+    try:
+        headers = message.headers()
+    except (UnicodeDecodeError, SystemError):  # the client fails on a name that is not UTF-8
+        return None
+    return next((value for key, value in headers if key == name), None) if headers else None

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
+from uuid import UUID
 
 import orjson
 from sluice_base.network import accept_legacy_certificates
@@ -33,19 +34,27 @@ class SchemaRegistry:
             )
         self._environment = environment
 
-    def fetch_schema(self, schema_id: int) -> dict[str, Any] | None:
+    def fetch_schema(self, schema_id: int | UUID) -> dict[str, Any] | None:
         """Return the registry's entry, or None if it has no schema with this id.
 
         Raises:
             TopicError: The registry is unavailable or refuses the credentials.
         """
-        return self._fetch(f"/schemas/ids/{schema_id}")
+        kind = "guids" if isinstance(schema_id, UUID) else "ids"
+        return self._fetch(f"/schemas/{kind}/{schema_id}")
 
     def fetch_version(self, subject: str, version: int) -> dict[str, Any] | None:
         """Return the entry that another schema refers to, or None if it was deleted."""
         return self._fetch(f"/subjects/{quote(subject, safe='')}/versions/{version}?deleted=true")
 
     def _fetch(self, path: str) -> dict[str, Any] | None:
+        """Request a Protobuf schema as a descriptor, because its text would need a compiler."""
+        entry = self._fetch_entry(path)
+        if entry and entry.get("schemaType") == "PROTOBUF":
+            return self._fetch_entry(f"{path}{'&' if '?' in path else '?'}format=serialized")
+        return entry
+
+    def _fetch_entry(self, path: str) -> dict[str, Any] | None:
         status, body = self._request(path)
         try:
             entry = orjson.loads(body)

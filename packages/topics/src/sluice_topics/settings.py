@@ -10,16 +10,25 @@ from typing import Any, Final
 
 from sluice_topics.address import Brokers
 from sluice_topics.errors import TopicError
+from sluice_topics.msk import build_token_callback
 
 PREFIX: Final = "SLUICE_KAFKA_"
-MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
+MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM")
 """The SASL mechanisms. The first is the default, because it does not send the password."""
+CODECS: Final = ("lz4", "gzip", "snappy", "zstd", "none")
+"""The compression codecs of producers. The first is the default."""
 DEFAULT_TIMEOUT_SECONDS: Final = 30.0
 _TLS_SETTINGS: Final = {
     "CA": "ssl.ca.pem",
     "CERTIFICATE": "ssl.certificate.pem",
     "KEY": "ssl.key.pem",
     "KEY_PASSWORD": "ssl.key.password",
+}
+_OAUTH_SETTINGS: Final = {
+    "OAUTH_TOKEN_URL": "sasl.oauthbearer.token.endpoint.url",
+    "OAUTH_SCOPE": "sasl.oauthbearer.scope",
+    "OAUTH_EXTENSIONS": "sasl.oauthbearer.extensions",
+    "OAUTH_CA": "https.ca.pem",
 }
 _REGISTRY_SETTINGS: Final = ("REGISTRY_URL", "REGISTRY_USERNAME", "REGISTRY_PASSWORD")
 VARIABLES: Final = tuple(
@@ -31,9 +40,10 @@ VARIABLES: Final = tuple(
         *_TLS_SETTINGS,
         *_REGISTRY_SETTINGS,
         "TIMEOUT",
+        *_OAUTH_SETTINGS,
     )
 )
-"""All variables. Each is optional."""
+"""The variables that reading a topic can need. Each is optional."""
 
 
 def read_setting(environment: Mapping[str, str], name: str) -> str:
@@ -70,7 +80,7 @@ def build_client_settings(brokers: Brokers, environment: Mapping[str, str]) -> d
     Raises:
         TopicError: A variable is invalid or incomplete.
     """
-    login = _read_login(environment)
+    login = _read_login(brokers, environment)
     protocol = ("SASL_" if login else "") + ("SSL" if brokers.uses_tls else "PLAINTEXT")
     return {
         "bootstrap.servers": ",".join(brokers.servers),
@@ -113,21 +123,51 @@ def build_producer_settings(
     return build_client_settings(brokers, environment) | {
         "enable.idempotence": True,
         "partitioner": "murmur2_random",
-        "compression.type": "lz4",
+        "compression.type": _read_choice(environment, "COMPRESSION", CODECS) or CODECS[0],
         "queue.buffering.max.kbytes": 64 * 1024,
         **({"transactional.id": transactional_id} if transactional_id else {}),
     }
 
 
-def _read_login(environment: Mapping[str, str]) -> dict[str, str]:
+def _read_choice(environment: Mapping[str, str], name: str, choices: tuple[str, ...]) -> str:
+    stated = read_setting(environment, name).lower()
+    found = next((one for one in choices if one.lower() == stated), "")
+    if stated and not found:
+        message = f"{PREFIX}{name} must be one of {', '.join(choices)}"
+        raise TopicError(message, code="InvalidKafkaSetting")
+    return found
+
+
+def _read_login(brokers: Brokers, environment: Mapping[str, str]) -> dict[str, Any]:
+    stated = read_setting(environment, "MECHANISM").upper()
+    if stated == "AWS_MSK_IAM":
+        callback = build_token_callback(brokers, environment)
+        return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": callback}
     username, password = _read_pair(environment, "USERNAME", "PASSWORD")
+    if stated == "OAUTHBEARER" or (not stated and read_setting(environment, "OAUTH_TOKEN_URL")):
+        return _read_oauth(environment, username, password)
     if not username:
         return {}
-    mechanism = read_setting(environment, "MECHANISM").upper() or MECHANISMS[0]
-    if mechanism not in MECHANISMS:
-        message = f"{PREFIX}MECHANISM must be one of {', '.join(MECHANISMS)}"
-        raise TopicError(message, code="InvalidKafkaSetting")
+    mechanism = _read_choice(environment, "MECHANISM", MECHANISMS) or MECHANISMS[0]
     return {"sasl.mechanism": mechanism, "sasl.username": username, "sasl.password": password}
+
+
+def _read_oauth(environment: Mapping[str, str], client: str, secret: str) -> dict[str, str]:
+    """Use the client credentials grant. The Kafka client requests and renews the tokens."""
+    values = {name: read_setting(environment, name) for name in _OAUTH_SETTINGS}
+    if not client or not values["OAUTH_TOKEN_URL"].startswith(("https://", "http://")):
+        raise TopicError(
+            f"OAuth needs the URL of the token endpoint in {PREFIX}OAUTH_TOKEN_URL, the client ID "
+            f"in {PREFIX}USERNAME and the client secret in {PREFIX}PASSWORD",
+            code="InvalidKafkaSetting",
+        )
+    return {
+        "sasl.mechanism": "OAUTHBEARER",
+        "sasl.oauthbearer.method": "oidc",
+        "sasl.oauthbearer.client.id": client,
+        "sasl.oauthbearer.client.secret": secret,
+        **{_OAUTH_SETTINGS[name]: value for name, value in values.items() if value},
+    }
 
 
 def _read_certificates(environment: Mapping[str, str]) -> dict[str, str]:

@@ -16,6 +16,7 @@ from sluice_ledger.validation import MAX_NAME_LENGTH, format_errors
 from sluice_topics.formats import BadRecord, Decoder
 
 from sluice_streams.scoring.records import Rejection
+from sluice_streams.values import read_fields
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +76,7 @@ def parse_outcomes(
         TopicError: The schema registry is unavailable.
     """
     for message in messages:
-        fields = decoder.decode(message.value())
+        fields = read_fields(message, decoder)
         if isinstance(fields, BadRecord):
             yield _reject(message, fields.code, fields.reason)
         elif fields.keys() == {"records"} and isinstance(fields["records"], list):

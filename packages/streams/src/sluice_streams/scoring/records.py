@@ -15,6 +15,8 @@ from sluice_ledger.batch import digest_user
 from sluice_topics.formats import BadRecord, Decoder
 from sluice_topics.metadata import KEY, OFFSET, PARTITION, TIMESTAMP, format_key, read_timestamp
 
+from sluice_streams.values import read_fields
+
 REQUEST_ID_HEADER, USER_HEADER = "x-request-id", "x-sluice-user"
 SUBJECT_HEADER = "x-sluice-subject"
 MAX_ID_LENGTH, MAX_ID_BYTES = 256, 512
@@ -62,7 +64,7 @@ class RecordParser:
     """Parses the messages of one input topic."""
 
     def __init__(self, stream: Stream, decoder: Decoder) -> None:
-        self._decode = decoder.decode
+        self._decoder = decoder
         self._id_field, self._user_field = stream.id_field, stream.user_field
         self._subject_field = stream.subject_field
         self._topic = (stream.input or "")[:_MAX_TOPIC_LENGTH]
@@ -87,7 +89,7 @@ class RecordParser:
         return records, rejections
 
     def _parse(self, message: Any, headers: dict[str, str]) -> Record:
-        fields = self._decode(message.value())
+        fields = read_fields(message, self._decoder, keep_envelope=True)
         if isinstance(fields, BadRecord):
             raise _InvalidRecordError(fields.reason, code=fields.code)
         key = message.key()

@@ -52,7 +52,7 @@ class Scorer:
         """
         stream = context.stream
         assert stream.input and stream.output and stream.rejected, "the spec is validated"  # noqa: PT018
-        parser, limit = RecordParser(stream, Decoder(os.environ)), MIN_RECORDS
+        parser, limit = RecordParser(stream, Decoder(os.environ, allow_nan=True)), MIN_RECORDS
         with (
             open_reader(context, status, stream.input, stream.output, stream.rejected) as reader,
             closing(ModelClient(context.settings, context.watch)) as models,
