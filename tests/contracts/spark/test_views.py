@@ -4,10 +4,12 @@ import pyarrow.parquet as pq
 import pytest
 from sluice_components.engine import source_files
 from sluice_components.ingest.views.events import load_events
+from sluice_components.ingest.views.findings import collect_view_warnings
 from sluice_components.ingest.views.history import add_rows, read_features
 from sluice_components.project.source import Source
 from sluice_components.table import batches
 from support.features import oracle
+from support.features.ordered import write_ordered
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -23,7 +25,19 @@ def test_features_equal_those_of_the_oracle(session, tmp_path, monkeypatch):
     pq.write_table(texts, tmp_path / "1000.parquet")
     monkeypatch.setattr(source_files, "TASK_BYTES", 1)
     monkeypatch.delattr(batches, "_iter_file")  # only workers may read the source
-    table = load_events(session, Source(path="."), spec, tmp_path)
+    with collect_view_warnings() as warnings:
+        table = load_events(session, Source(path="."), spec, tmp_path)
+    assert "ties: last" in warnings[0]
     rows = add_rows(session, [spec], oracle.to_table(case.rows, oracle.ROW_TYPES), "at")
     found = oracle.to_records(read_features(session, [spec], rows, [table], "at"))
     assert oracle.find_differences(oracle.compute(spec, *case), found)[:5] == []
+
+
+def test_ties_and_versions_equal_those_of_the_oracle(session, tmp_path, monkeypatch):
+    spec, case = write_ordered(tmp_path, 1, sequence="step", aggregates=())
+    monkeypatch.setattr(source_files, "TASK_BYTES", 1)
+    table = load_events(session, Source(path="."), spec, tmp_path)
+    rows = add_rows(session, [spec], oracle.to_table(case.rows, oracle.ROW_TYPES), "at")
+    for one in (spec, spec.model_copy(update={"until": "ended_at"})):
+        found = oracle.to_records(read_features(session, [one], rows, [table], "at"))
+        assert oracle.find_differences(oracle.compute(one, *case), found)[:5] == []

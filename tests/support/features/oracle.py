@@ -69,10 +69,18 @@ def _compute_row(spec: ViewSpec, events: list[Record], at: int | None) -> Record
     now = (at or 0) + spec.inclusive
     if spec.time:
         events = [event for event in events if at is not None and _known(spec, event) < now]
+    if until := spec.until:
+        events = [event for event in events if event[until] is None or event[until] >= now]
+    sequence = [spec.sequence] if spec.sequence else []
     columns = [latest.column for latest in spec.latest]
     last = max(
         events,
-        key=lambda event: (_time(spec, event), _known(spec, event), _rank(event, columns)),
+        key=lambda event: (
+            _time(spec, event),
+            _rank(event, sequence),
+            _known(spec, event),
+            _rank(event, [*spec.position, *columns]),
+        ),
         default=None,
     )
     if last and spec.max_age is not None and _time(spec, last) < now - spec.max_age:

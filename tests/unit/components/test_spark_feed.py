@@ -22,7 +22,12 @@ def test_a_task_returns_rows_skipped_records_and_the_next_offset():
     spec = make_spec(known_at="_kafka_timestamp")
     spec = spec.model_copy(update={"types": spec.types | {"_kafka_timestamp": "timestamp"}})
     values = [b'{"customer_id": 1, "paid_at": "2024-01-01T00:00:00Z"}', None]
-    batch = pa.record_batch([[None, b"k"], values, [3, 3], [7, 9], [5, 6]], names=list("abcde"))
-    (((rows, skipped), after),) = _decode(OnlineView(spec=spec, source=Source(path=TOPIC)), [batch])
+    batch = pa.record_batch(
+        [[None, b"k"], values, [3, 3], [7, 9], [5, 6], [[{"key": "a", "value": b"b"}], None]],
+        names=list("abcdef"),
+    )
+    (((rows, skipped, _), after),) = _decode(
+        OnlineView(spec=spec, source=Source(path=TOPIC)), [batch]
+    )
     assert rows["_kafka_timestamp"].cast(pa.int64()).to_pylist() == [5000]
     assert ([one[:3] for one in skipped], after) == ([(3, 9, "Tombstone")], {3: 10})

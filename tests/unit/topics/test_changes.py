@@ -11,7 +11,11 @@ from sluice_topics.changes import UNCHANGED, detect_format, read_change
 from sluice_topics.formats import Decoder
 from support.kafka.registry import encode_avro
 
-ROW = {"amount": Decimal("-1.25"), "day": date(1969, 12, 31), "at": datetime(1970, 1, 1, 0, 0, 2)}
+ROW = {
+    "amount": Decimal("-1.25"),
+    "day": date(1969, 12, 31),
+    "at": datetime.fromisoformat("1970-01-01T00:00:02"),
+}
 TIMES = {"day": "io.debezium.time.Date", "at": "io.debezium.time.MicroTimestamp"}
 AMOUNT = {"name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
 FIELDS = [{"field": "amount", **AMOUNT}, *({"field": k, "name": v} for k, v in TIMES.items())]

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
-from sluice_topics.metadata import METADATA, TIMESTAMP
+from sluice_topics.metadata import ALL_METADATA, CHANGED_AT, KEY, TIMESTAMP
 
-from sluice_components.draft.links import Table, name_tables
+from sluice_components.draft.changes import check_decimals, group_by_key, state_changes
+from sluice_components.draft.links import Table, is_id_name, name_tables
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.target import find_target
@@ -52,19 +53,26 @@ def infer_project(
     now, related = datetime.now(UTC), None
     source, *others = (state_kind(base, one) for one in (source, *others))
     with keep_snapshots():
-        main, *linked = tables = _profile_tables([source, *others], base)
+        detected = [state_changes(one) for one in (source, *others)]
+        main, *linked = tables = _profile_tables([one for one, _ in detected], base)
         files = ((file, table.source) for table in tables for file in table.files)
         books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]
-        warnings += list_warnings(file for table in tables for file in table.files)
+        warnings += [finding for _, findings in detected for finding in findings]
+        warnings += [warning for table in tables for warning in check_decimals(table)]
+        read = {column.name for table in tables for column in table.profile.columns}
+        warnings += list_warnings((file for table in tables for file in table.files), read)
         if linked:
             goal = target or find_target(main.profile, None).name
             related = link_tables(main, linked, goal.strip(), base, now)
-    profile = (related.main if related else main).profile
-    if keep_classes:
-        profile = replace(profile, columns=tuple(_keep_text(profile, target)))
-    draft = draft_project(name, source, profile, target, now, related=related, objective=objective)
-    return replace(draft, findings=(*draft.findings, *warnings))
+        profile = (related.main if related else main).profile
+        if keep_classes:
+            profile = replace(profile, columns=tuple(_keep_text(profile, target)))
+        draft = draft_project(
+            name, main.source, profile, target, now, related=related, objective=objective
+        )
+        text, repeats = (draft.text, []) if source.changes else group_by_key(draft.text, main, base)
+    return replace(draft, text=text, findings=(*draft.findings, *warnings, *repeats))
 
 
 def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
@@ -75,7 +83,9 @@ def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
         if isinstance(source.location, dict):  # not a file, so there is no file format to state
             profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
         written = None
-        if source.is_topic:
+        if source.has_updates and tables:
+            profile = _show_change_time(profile)
+        elif source.is_topic:
             written = pc.min(profile.sample[TIMESTAMP]).as_py()
             profile = _hide_metadata(profile, is_linked=bool(tables))
         tables.append(
@@ -86,11 +96,30 @@ def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
 
 def _hide_metadata(profile: TableProfile, *, is_linked: bool) -> TableProfile:
     """Leave out a topic's metadata, except for the time of events that have none of their own."""
-    own = [column for column in profile.columns if column.name not in METADATA]
+    own = [column for column in profile.columns if column.name not in ALL_METADATA]
     if is_linked and all(column.type is not ColumnType.TIMESTAMP for column in own):
         own += [column for column in profile.columns if column.name == TIMESTAMP]
+    return _select_columns(profile, own)
+
+
+def _show_change_time(profile: TableProfile) -> TableProfile:
+    """Leave out other times, which do not show when a version became known.
+
+    The record's key can link the table if the values do not repeat it.
+    """
+    own = [
+        one
+        for one in profile.columns
+        if one.name not in ALL_METADATA and one.type is not ColumnType.TIMESTAMP
+    ]
+    has_key = any(one.is_unique and is_id_name(one.name) for one in own)
+    shown = {CHANGED_AT} if has_key else {CHANGED_AT, KEY}
+    return _select_columns(profile, own + [one for one in profile.columns if one.name in shown])
+
+
+def _select_columns(profile: TableProfile, own: Sequence[ColumnProfile]) -> TableProfile:
     names = [column.name for column in own]
-    doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in METADATA)
+    doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in ALL_METADATA)
     return replace(profile, columns=tuple(own), sample=profile.sample.select(names), doubts=doubts)
 
 

@@ -7,7 +7,9 @@ from typing import Final
 
 import numpy as np
 import pyarrow as pa
-from sluice_topics.metadata import METADATA, OFFSET, PARTITION
+import pyarrow.compute as pc
+from sluice_topics.changes import WRITES
+from sluice_topics.metadata import METADATA, OFFSET, OPERATION, PARTITION
 
 _EXPECTED_VALUES: Final = 50
 """A run of records without a field is a change if it should have had this many values."""
@@ -37,6 +39,10 @@ class FieldHistory:
 
     def add(self, table: pa.Table) -> None:
         """Record the next rows of one partition."""
+        if OPERATION in table.column_names:
+            table = table.filter(pc.field(OPERATION).isin(WRITES))
+        if not len(table):
+            return
         partition, offsets = table[PARTITION][0].as_py(), table[OFFSET].to_numpy()
         start = self._rows[partition]
         self._rows[partition] += len(table)

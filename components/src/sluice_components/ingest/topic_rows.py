@@ -5,14 +5,19 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 import pyarrow as pa
-from sluice_topics.formats import MAX_RECORD_BYTES, BadRecord, Decoder
+from sluice_topics.changes import Change, ChangeFormat, Operation, detect_format, read_change
+from sluice_topics.formats import MAX_RECORD_BYTES, VALUE_SCHEMA, BadRecord, Decoder
 from sluice_topics.metadata import (
+    ALL_METADATA,
+    CHANGED_AT,
     KEY,
     METADATA,
     OFFSET,
+    OPERATION,
     PARTITION,
     TIMESTAMP,
     format_key,
+    read_header,
     read_timestamp,
 )
 
@@ -24,7 +29,7 @@ from sluice_components.table.records import build_table
 
 _RESERVED: Final = BadRecord(
     code="ReservedField",
-    reason=f"The record has a field with a reserved name ({', '.join(METADATA)})",
+    reason="The record has a field with the name of a `_kafka_*` metadata column",
 )
 
 
@@ -38,10 +43,23 @@ class Skipped(NamedTuple):
 
 
 class Rows(NamedTuple):
-    """The result for a batch of records. Each record is either a row or skipped."""
+    """The result for a batch of records. Each record is either a row or skipped.
+
+    In a topic with updates, a deletion is a row that has only metadata.
+    """
 
     table: pa.Table
     skipped: list[Skipped]
+
+
+def build_decoder(source: Source) -> Decoder:
+    """Return the decoder of a topic's values."""
+    return Decoder(
+        os.environ,
+        schema=source.avro_schema,
+        max_bytes=source.max_record or MAX_RECORD_BYTES,
+        allow_nan=source.changes is not None,
+    )
 
 
 class RowBuilder:
@@ -53,8 +71,10 @@ class RowBuilder:
 
     def __init__(self, source: Source) -> None:
         self._source, self._collector = source, FieldCollector()
-        largest = source.max_record or MAX_RECORD_BYTES
-        self._decoder = Decoder(os.environ, schema=source.avro_schema, max_bytes=largest)
+        self._decoder = build_decoder(source)
+        self._reserved = ALL_METADATA if source.has_updates else METADATA
+        self.detected: ChangeFormat | None = None
+        """The format that the records show, if the source has no `changes`."""
 
     def build(self, messages: Sequence[Any]) -> Rows:
         """Convert messages of the Kafka client.
@@ -62,17 +82,19 @@ class RowBuilder:
         Raises:
             SourceError: The records have too many different fields, or are nested too deeply.
         """
-        records, kept, skipped = [], [], []
+        changes, kept, skipped = [], [], []
         for message in messages:
-            fields = self._decoder.decode(message.value())
-            if isinstance(fields, dict) and fields.keys().isdisjoint(METADATA):
-                records.append(fields)
+            one = self._read(message)
+            if isinstance(one, Change) and one.fields.keys().isdisjoint(self._reserved):
+                changes.append(one)
                 kept.append(message)
             else:
-                bad = fields if isinstance(fields, BadRecord) else _RESERVED
+                bad = one if isinstance(one, BadRecord) else _RESERVED
                 skipped.append(Skipped(message.partition(), message.offset(), bad.code, bad.reason))
-        own = build_table(records, self._source.title, self._collector)
-        added = _build_metadata(kept)
+        if changes and not self._source.changes:
+            self.detected = self.detected or detect_format(changes[0].fields)
+        own = build_table([one.fields for one in changes], self._source.title, self._collector)
+        added = _build_metadata(kept, changes, has_updates=self._source.has_updates)
         schema = pa.schema([*own.schema, *added.schema])
         return Rows(pa.Table.from_arrays([*own.columns, *added.columns], schema=schema), skipped)
 
@@ -82,14 +104,27 @@ class RowBuilder:
             table = table.append_column(name, pa.nulls(len(table), pa.string()))
         return clean_table(table.select(list(columns)), self._source)
 
+    def _read(self, message: Any) -> Change | BadRecord:
+        if kind := self._source.changes:
+            return read_change(message, self._decoder, kind)
+        fields = self._decoder.decode(message.value(), read_header(message, VALUE_SCHEMA))
+        if isinstance(fields, BadRecord):
+            return fields
+        return Change(Operation.INSERT, fields, 0, format_key(message.key()))
 
-def _build_metadata(messages: Sequence[Any]) -> pa.Table:
+
+def _build_metadata(
+    messages: Sequence[Any], changes: Sequence[Change], *, has_updates: bool
+) -> pa.Table:
     known = list(map(read_timestamp, messages))
     columns = {
-        KEY: pa.array([format_key(message.key()) for message in messages], pa.string()),
+        KEY: pa.array([one.key for one in changes], pa.string()),
         TIMESTAMP: pa.array(known, pa.timestamp("ms")).cast(pa.timestamp("us")),
         PARTITION: pa.array([message.partition() for message in messages], pa.int64()),
         OFFSET: pa.array([message.offset() for message in messages], pa.int64()),
     }
+    if has_updates:
+        columns[CHANGED_AT] = pa.array([one.at * 1000 for one in changes], pa.timestamp("us"))
+        columns[OPERATION] = pa.array([one.operation.value for one in changes], pa.string())
     table = pa.table(columns)
     return table.cast(table.schema.set(0, declare_field(KEY, pa.string(), TEXT)))

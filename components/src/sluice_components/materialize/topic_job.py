@@ -19,8 +19,10 @@ from sluice_features.sql.session import SqlSession
 from sluice_topics.address import Topic
 from sluice_topics.cluster import Cluster, TopicState
 
+from sluice_components.ingest.views.findings import describe_ties, get_collected
 from sluice_components.materialize.erased_keys import ErasedKeys, ReadErasures
 from sluice_components.materialize.topic_feed import Feed, Offsets, explain_topic_errors
+from sluice_components.materialize.topic_versions import track_versions
 from sluice_components.materialize.views import OnlineView
 
 INTERVAL_SECONDS: Final = 0.2
@@ -58,7 +60,7 @@ class TopicJob:
     ) -> None:
         self._store, self._view, self._feed, self._warn = store, view, feed, warn
         self._session, self._read_erasures = session, read_erasures
-        self._is_swept = False
+        self._is_swept = self._has_reported_ties = False
         self._replace_source, self._stop = replace_source, stop or threading.Event()
         with explain_topic_errors(view):
             self._topic = Topic.parse(view.source.path)
@@ -152,24 +154,33 @@ class TopicJob:
         """Read and store one batch, and return whether the store accepted it."""
         with explain_topic_errors(self._view):
             starts = self._add_partitions(copy.status.offsets, state)
-            (rows, skipped), offsets = self._feed.read(starts, _list_ends(state))
+            read, offsets = self._feed.read(starts, _list_ends(state))
         as_of = next((at for at, ends in reversed(self._marks) if _covers(offsets, ends)), None)
         while as_of and self._marks and self._marks[0][0] <= as_of:
             self._marks.popleft()
+        (rows, last_changes), skipped = track_versions(copy, read), read.skipped
         # The first query loads libraries, which should not delay the first events.
         is_idle = is_followed and not len(rows)
         events = [] if is_idle else select_events(self._session, self._view.spec, rows)
         batch = Batch(
             events=events,
-            erased=self._erased.select([key for key, _ in events]),
+            erased=self._erased.select(
+                [key for key, _ in (*events, *last_changes.values()) if key]
+            ),
+            last_changes=last_changes,
             offsets=offsets,
             now=read_clock(),
             as_of=as_of,
-            rows=len(rows),
+            rows=len(read.rows),
             skipped=len(skipped),
             last_skipped="partition {0}, offset {1}: {3}".format(*skipped[-1]) if skipped else "",
         )
-        return copy.apply(batch, is_followed=is_followed)
+        is_stored = copy.apply(batch, is_followed=is_followed)
+        if copy.ties and not self._has_reported_ties:
+            warn = self._warn if (found := get_collected()) is None else found.append
+            warn(describe_ties(self._view.spec, copy.ties))
+            self._has_reported_ties = True
+        return is_stored
 
     def _add_partitions(self, offsets: Offsets, state: TopicState) -> Offsets:
         """Start each partition that the copy does not know at its first record, or at `since`."""

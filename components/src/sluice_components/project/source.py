@@ -64,7 +64,7 @@ class _Variant:
 
 _LAYOUT: Final = ("format", "encoding", "separator", "skip", "header", "sheet")
 _BOUNDS: Final = ("since", "until", "offsets")
-_TOPIC_KEYS: Final = (*_BOUNDS, "avro_schema", "max_record", "bad_records")
+_TOPIC_KEYS: Final = (*_BOUNDS, "avro_schema", "max_record", "bad_records", "changes")
 _VARIANTS: Final = {
     SourceKind.FILES: _Variant(keys=_LAYOUT, path="^sample://"),
     SourceKind.DATABASE: _Variant(keys=("query",)),
@@ -162,6 +162,15 @@ class _Located(Section):
     """`skip` leaves out, and counts, a topic's tombstones and the records that cannot be decoded.
 
     By default, the first such record is an error.
+    """
+    changes: Literal["append", "upsert", "debezium"] | None = Field(
+        default=None, exclude_if=_is_none
+    )
+    """How the records of a topic change the table that it describes. `sluice init` detects this.
+
+    With `upsert`, a record replaces the row of its key, and a tombstone deletes it. `debezium`
+    reads change events, also flattened ones. With `append`, each record is a new row. All three
+    convert the types of Kafka Connect. By default, each record is a row exactly as it was written.
     """
 
 
@@ -277,6 +286,11 @@ class Source(TableFormat, _Located):
     def is_topic(self) -> bool:
         """Whether `path` is a Kafka topic."""
         return is_topic(self.path)
+
+    @property
+    def has_updates(self) -> bool:
+        """Whether this is a topic whose records replace and delete rows."""
+        return self.changes in {"upsert", "debezium"}
 
     @property
     def stated_kind(self) -> SourceKind | None:

@@ -7,6 +7,7 @@ from typing import Final
 
 from sluice_features.definition import Function
 from sluice_package.schema import Column, ColumnType
+from sluice_topics.metadata import CHANGED_AT
 
 from sluice_components.problem import KeyPath, Problem
 from sluice_components.project.config import Join
@@ -18,7 +19,7 @@ Found = Iterator[Problem]
 Types = Mapping[str, ColumnType]
 
 _NUMBERS: Final = ("integer", "float", "boolean")
-_NEED_TIME: Final = ("known_at", "inclusive", "max_age", "tile")
+_NEED_TIME: Final = ("known_at", "inclusive", "max_age", "tile", "ties", "sequence")
 
 
 def check_views(columns: tuple[Column, ...], views: tuple[View, ...], time: str | None) -> Found:
@@ -28,6 +29,7 @@ def check_views(columns: tuple[Column, ...], views: tuple[View, ...], time: str 
         for problem in (
             *_check_settings(view),
             *_check_time(view, time),
+            *(_check_updates(view, time) if view.source.has_updates else ()),
             *_check_keys(view, schema),
             *_check_features(view, schema),
             *_check_types(view, schema),
@@ -67,6 +69,20 @@ def _check_time(view: View, time: str | None) -> Found:
     for path in paths:
         message = "needs the time of each event; set the view's `time` to a column of its source"
         yield Problem(path=path, code="MissingTimeColumn", message=message)
+
+
+def _check_updates(view: View, time: str | None) -> Found:
+    if time and not view.time:
+        message = (
+            f"rows would see later versions of this table; set `time: {CHANGED_AT}` on the view"
+        )
+        yield Problem(path=("source", "changes"), code="MissingTimeColumn", message=message)
+    if view.known_at not in {None, CHANGED_AT}:
+        message = f"a version is known when it is written; remove this key, or use {CHANGED_AT}"
+        yield Problem(path=("known_at",), code="ConflictingFields", message=message)
+    if view.id:
+        message = "with `changes`, the key of a record identifies its row; remove `id`"
+        yield Problem(path=("id",), code="ConflictingFields", message=message)
 
 
 def _check_keys(view: View, schema: Types) -> Found:
@@ -194,7 +210,7 @@ def check_view_leaks(
         if target.column not in view.build_spec(schema).types:
             continue
         fault = f"the view reads the target {target.column!r} from the main table"
-        if view.known_at is None:
+        if view.known_at is None and view.arrival != CHANGED_AT:
             message = (
                 f"{fault}, so rows could see outcomes that were not known yet; set `time`, and "
                 "set `known_at` to the column with the time at which each outcome became known"

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
-from typing import Annotated, Any, Final, Self, TypeAlias
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import (
     AfterValidator,
@@ -17,9 +17,9 @@ from pydantic import (
 )
 from sluice_base.errors import InvalidValueError
 from sluice_features import definition
-from sluice_features.definition import Condition, Function, Value, ValueType, ViewSpec
+from sluice_features.definition import ROW_POSITION, Condition, Function, Value, ValueType, ViewSpec
 from sluice_package.schema import Column, ColumnType
-from sluice_topics.metadata import TIMESTAMP
+from sluice_topics.metadata import CHANGED_AT, OFFSET, PARTITION, REPLACED_AT, TIMESTAMP
 
 from sluice_components.project.field_types import ColumnName, Duration, Section
 from sluice_components.project.source import Source
@@ -232,7 +232,8 @@ class View(Section):
     known_at: ColumnName | None = None
     """When each event became known, if that can be later than `time`.
 
-    For a Kafka topic, it defaults to the record's timestamp, `_kafka_timestamp`.
+    For a Kafka topic, it defaults to the record's timestamp, `_kafka_timestamp`. For a topic with
+    updates, it is always `_kafka_changed_at`.
     """
     id: ColumnName | None = None
     """Identifies an event, so that repeated deliveries count once."""
@@ -246,6 +247,13 @@ class View(Section):
     """Columns whose value in the most recent event becomes a feature."""
     rename: dict[ColumnName, ColumnName] = Field(default_factory=dict, exclude_if=_is_unset)
     """Feature names for the `latest` columns, as `old: new`."""
+    ties: Literal["last"] | None = Field(default=None, exclude_if=_is_unset)
+    """With `last`, the last row or offset is the latest of the events that have the same time.
+
+    By default, the event with the greatest values is.
+    """
+    sequence: ColumnName | None = Field(default=None, exclude_if=_is_unset)
+    """A column that orders events with the same time, such as an increasing ID."""
     max_age: _Length | None = None
     """A `latest` value is missing if its event is older than this."""
     aggregates: tuple[Aggregate, ...] = Field(default=(), exclude_if=_is_unset)
@@ -265,6 +273,8 @@ class View(Section):
     @property
     def arrival(self) -> str | None:
         """The column with the time at which each event became known, stated or by default."""
+        if self.source.has_updates and self.time:
+            return CHANGED_AT
         if self.known_at is None and self.source.is_topic and self.time not in {None, TIMESTAMP}:
             return TIMESTAMP
         return self.known_at
@@ -297,7 +307,12 @@ class View(Section):
             )
             for one in self.aggregates
         )
-        types = _imply_types(self.id, where, aggregates) | dict(self.list_stated_types(schema))
+        until = REPLACED_AT if self.source.has_updates and self.time else None
+        position = (PARTITION, OFFSET) if self.source.is_topic else (ROW_POSITION,)
+        order = position if until or (self.ties and self.latest) else ()
+        types = _imply_types(self.id, where, aggregates)
+        types |= dict.fromkeys(filter(None, (self.sequence, *order)), "integer")
+        types |= dict(self.list_stated_types(schema)) | ({until: "timestamp"} if until else {})
         options = self.source.model_dump(
             mode="json", exclude=_NOT_READ_OPTIONS, exclude_defaults=True
         )
@@ -318,8 +333,10 @@ class View(Section):
                 "aggregates": aggregates,
                 "known_at": self.arrival,
                 "tile": to_microseconds(self.tile) or 1,
+                "position": order,
+                "until": until,
             }
-            | self.model_dump(include={"time", "id", "inclusive"})
+            | self.model_dump(include={"time", "id", "inclusive", "sequence"})
         )
 
 

@@ -1,8 +1,8 @@
 """The records of a Kafka topic as a Parquet file, which is written when it is first opened."""
 
 import json
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -28,6 +28,8 @@ class TopicFile(TableFile):
     """A digest of the topic's id, the offsets, and the settings that turn records into rows."""
     report: Path
     """A JSON file with `version` and `warnings`, which exists once the records have been read."""
+    open_history: Callable[[], Any] | None = None
+    """Opens every version of the rows, if the topic has updates. `open` has only the last ones."""
 
     @override
     def digest(self) -> str:
@@ -48,6 +50,12 @@ class TopicFile(TableFile):
             table = reader.read_row_groups(groups.tolist(), [PARTITION, OFFSET])
         rows = table.slice(start - bounds[groups[0]], count)
         return np.asarray(rows[PARTITION].to_numpy() << _OFFSET_BITS | rows[OFFSET].to_numpy())
+
+
+def select_history(file: TableFile) -> TableFile:
+    """Return the file with every version of a change topic's rows."""
+    assert isinstance(file, TopicFile) and file.open_history  # noqa: PT018
+    return replace(file, open=file.open_history)
 
 
 def format_places(topic: str, numbers: NDArray[np.int64]) -> list[str]:

@@ -8,9 +8,10 @@ Times and durations are integers in microseconds, and times are in UTC. For a ro
   is kept. Ties go to the lowest values in the order of the column names, with missing values
   lowest. Events whose `id` is missing all count.
 - A window contains the visible events at or after `T - over`, rounded down to a whole `tile`.
-- The latest value comes from the visible event with the greatest time. Ties go to the event that
-  was known last, and then to the greatest values in column order, with missing values lowest. The
-  value is missing if the event is before `T - max_age`.
+- An event with an `until` is a version of a row. It is no longer visible if that is before T.
+- The latest value comes from the visible event with the greatest time. Ties go to the greatest
+  `sequence`, the event that was known last, the greatest `position`, and then the greatest values
+  in column order, with missing values lowest. It is missing if the event is before `T - max_age`.
 - An `inclusive` view applies these rules one microsecond after T.
 - A missing key matches nothing. Counts and sums of no events are 0, and other results are missing.
 """
@@ -19,12 +20,19 @@ import hashlib
 import json
 from enum import StrEnum
 from functools import cached_property
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 ValueType: TypeAlias = Literal["integer", "float", "string", "boolean", "timestamp"]
 Value: TypeAlias = bool | int | float | str
+ROW_POSITION: Final = "sluice:position"
+"""The `position` of a source that has no column for it. The reader adds it."""
+
+
+def _is_unset(value: object) -> bool:
+    """Select the fields to leave out of stored definitions, which older versions also read."""
+    return not value
 
 
 class _Definition(BaseModel):
@@ -97,6 +105,11 @@ class ViewSpec(_Definition):
     max_age: int | None = None
     aggregates: tuple[Aggregate, ...] = ()
     tile: int = 1
+    sequence: str | None = Field(default=None, exclude_if=_is_unset)
+    position: tuple[str, ...] = Field(default=(), exclude_if=_is_unset)
+    """The columns with each event's place in its source."""
+    until: str | None = Field(default=None, exclude_if=_is_unset)
+    """When each version was replaced or deleted. It requires `known_at` and `position`."""
 
     @cached_property
     def digest(self) -> str:

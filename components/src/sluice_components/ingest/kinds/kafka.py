@@ -8,14 +8,18 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
 import pyarrow as pa
 from sluice_features.errors import NO_ROOM
 from sluice_topics.address import Topic
+from sluice_topics.changes import ChangeFormat, detect_format
 from sluice_topics.cluster import Cluster, TopicState
 from sluice_topics.errors import TopicError
+from sluice_topics.formats import VALUE_SCHEMA
+from sluice_topics.metadata import REPLACED_AT, read_header
 from sluice_topics.ranges import TopicVersion
 from sluice_topics.reading import iter_records
 
@@ -25,7 +29,8 @@ from sluice_components.ingest.listing import Listing
 from sluice_components.ingest.pieces import write_pieces
 from sluice_components.ingest.snapshot import keep_value, make_folder
 from sluice_components.ingest.topic_fields import FieldHistory
-from sluice_components.ingest.topic_rows import RowBuilder, Skipped
+from sluice_components.ingest.topic_history import write_tables
+from sluice_components.ingest.topic_rows import RowBuilder, Skipped, build_decoder
 from sluice_components.plural import format_count
 from sluice_components.project.source import Source
 from sluice_components.table.topic_file import TopicFile
@@ -34,14 +39,32 @@ _ANY_SIZE: Final = 2**62
 _PIECE_RECORDS: Final = 2**13
 _PIECE_BYTES: Final = 2**22
 """A piece ends at either limit, which bounds the memory of the decoded records."""
-_READ_OPTIONS: Final = {"since", "until", "avro_schema", "max_record", "bad_records"}
+_READ_OPTIONS: Final = {"since", "until", "avro_schema", "max_record", "bad_records", "changes"}
+_ROWS, _HISTORY = "records.parquet", "history.parquet"
+_INSPECTED_RECORDS: Final = 100
 _SKIP: Final = "set `bad_records: skip` for this source to leave such records out"
 _REMEDIES: Final = {
     "NotJson": f"for Avro without a schema registry, set `avro_schema`; otherwise {_SKIP}",
     "NotAvro": f"correct `avro_schema`, select one schema with `offsets`, or {_SKIP}",
     "NoSchemaRegistry": "set that variable or, for Avro without a registry, set `avro_schema`",
+    "Tombstone": f"set `changes: upsert` or `changes: debezium` to apply deletions, or {_SKIP}",
+    "MissingRecordKey": f"write keys (in Debezium, with `message.key.columns`), or {_SKIP}",
     "RecordTooLarge": f"raise `max_record`, or {_SKIP}",
 }
+_READ_AS_ROWS: Final = (
+    "{} {}, but each record is read as a separate row, so versions of the same key can leak the "
+    "target, and deleted rows remain; set `changes: {}` for this source, or `changes: append` if "
+    "the records are independent"
+)
+_LOST_VERSIONS: Final = (
+    "{} is compacted, so its view can lack the versions that older rows saw; the missing values "
+    "then reveal which keys changed later; set the topic's `min.compaction.lag.ms` to cover the "
+    "training period"
+)
+_LOST_ROWS: Final = (
+    "{} is not read from offset 0, so the rows that last changed earlier are missing; keep the "
+    "topic's records longer, or take a new snapshot"
+)
 
 
 def list_table(address: str, source: Source) -> Listing:
@@ -65,8 +88,38 @@ def list_table(address: str, source: Source) -> Listing:
         limit=source.max_unpacked or _ANY_SIZE,
         identity=digest_json([offsets, options]),
         report=copy.report,
+        open_history=partial(copy.open, _HISTORY) if source.has_updates else None,
     )
     return Listing(files=[file], version=version.format())
+
+
+def detect_changes(source: Source) -> ChangeFormat | None:
+    """Return the `changes` that a topic's first values, its tombstones or its compaction imply.
+
+    Raises:
+        SourceError: As for `list_table`.
+    """
+    topic, found = Topic.parse(source.path), set[ChangeFormat | None]()
+    with convert_topic_errors():
+        version, _ = keep_value(source.title, partial(_select, topic, source))
+        decoder, inspected = build_decoder(source), 0
+        has_keys, has_updates = True, _is_compacted(topic)
+        for one in chain.from_iterable(iter_records(topic, version, os.environ)):
+            has_keys &= one.key() is not None
+            if one.value() is None:
+                has_updates = True
+            elif (inspected := inspected + 1) <= _INSPECTED_RECORDS:
+                fields = decoder.decode(one.value(), read_header(one, VALUE_SCHEMA))
+                found.add(detect_format(fields) if isinstance(fields, dict) else None)
+            elif "debezium" in found or has_updates or not has_keys:
+                break
+    if "debezium" in found:
+        return "debezium"
+    return "upsert" if has_keys and has_updates else "append" if "append" in found else None
+
+
+def _is_compacted(topic: Topic) -> bool:
+    return Cluster(topic.brokers, os.environ).is_compacted(topic.name)
 
 
 @contextmanager
@@ -152,14 +205,14 @@ class _Copy:
     def report(self) -> Path:
         return self.folder / "report.json"
 
-    def open(self) -> Any:
-        path = self.folder / "records.parquet"
+    def open(self, name: str = _ROWS) -> Any:
+        path = self.folder / _ROWS
         # A Spark worker on another machine lacks the folder, and then receives a copy.
         if self.folder.exists() and not path.exists():
             part = path.with_suffix(f".{os.getpid()}")
             self._write(part)
             part.replace(path)
-        return path.open("rb")
+        return (self.folder / name).open("rb")
 
     def _write(self, path: Path) -> None:
         try:
@@ -168,6 +221,8 @@ class _Copy:
                 limit = self.source.max_unpacked or _ANY_SIZE
                 with closing(scan.iter_pieces()) as pieces:
                     write_pieces(pieces, path, str(self.topic), limit, mixes_numbers=True)
+                if self.source.has_updates:
+                    self._apply_changes(path)
                 warnings = [*(("", text) for text in self.warnings), *scan.list_warnings()]
                 self.report.write_text(json.dumps({"version": scan.version, "warnings": warnings}))
         except OSError as error:
@@ -178,6 +233,12 @@ class _Copy:
                 hint="free some space, or read fewer records with `since` or `offsets`",
                 code="SpillDiskFull",
             ) from error
+
+    def _apply_changes(self, path: Path) -> None:
+        records, history = path.replace(f"{path}-changes"), Path(f"{path}-history")
+        write_tables(records, history, path)
+        history.replace(self.folder / _HISTORY)
+        records.unlink()
 
 
 class _Scan:
@@ -219,7 +280,19 @@ class _Scan:
             f"{self._locate(one)}; skipped {format_count(self._skipped[code], 'such record')}"
             for code, one in self._first_skipped.items()
         ]
-        return [*(("", text) for text in skipped), *self._fields.list_changes(str(self._topic))]
+        fields = self._fields.list_changes(str(self._topic))
+        return [*(("", text) for text in skipped), *self._check_changes(), *fields]
+
+    def _check_changes(self) -> Iterator[tuple[str, str]]:
+        source, topic = self._source, self._topic
+        if source.changes is None and self._builder.detected == "debezium":
+            yield "", _READ_AS_ROWS.format(topic, "has Debezium events", "debezium")
+        elif source.changes is None and ("Tombstone" in self._skipped or _is_compacted(topic)):
+            yield "", _READ_AS_ROWS.format(topic, "is compacted or has tombstones", "upsert")
+        elif source.has_updates and _is_compacted(topic):
+            yield REPLACED_AT, _LOST_VERSIONS.format(topic)  # only a view reads this column
+        elif source.has_updates and any(first for first, _ in self._version.ranges.values()):
+            yield "", _LOST_ROWS.format(topic)
 
     def _locate(self, record: Skipped) -> str:
         return (

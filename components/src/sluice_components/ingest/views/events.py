@@ -13,9 +13,10 @@ from uuid import uuid4
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from sluice_features.definition import ValueType, ViewSpec
+from sluice_features.definition import ROW_POSITION, ValueType, ViewSpec
 from sluice_features.errors import NO_ROOM
-from sluice_features.sql.events import quote_column, quote_table, select_duplicate_key
+from sluice_features.sql.buckets import split_events
+from sluice_features.sql.events import count_ties, quote_column, quote_table, select_duplicate_key
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import ColumnType
 from sluice_topics.metadata import OFFSET, PARTITION
@@ -28,6 +29,7 @@ from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors
+from sluice_components.ingest.views.findings import check_marked_keys, describe_ties, get_collected
 from sluice_components.plural import format_count
 from sluice_components.privacy.screen import ErasedRows, Screen
 from sluice_components.project.source import Source
@@ -43,9 +45,10 @@ from sluice_components.table.read import LoadedTable
 from sluice_components.table.settle import ColumnEvidence, collect_evidence, count_evidence
 from sluice_components.table.spool import open_spool
 from sluice_components.table.times import ZONE_PATTERN
-from sluice_components.table.topic_file import TopicFile
+from sluice_components.table.topic_file import TopicFile, select_history
 
 UNREADABLE: Final = "UnreadableEvent"
+_LINE_BITS: Final = 40
 ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
     "integer": pa.int64(),
     "float": pa.float64(),
@@ -98,19 +101,33 @@ def _load(
 ) -> str:
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
     opened = open_source(base, source)
-    columns = converter.records.columns if converter.records else list(spec.types)
+    if spec.until:
+        opened.files = list(map(select_history, opened.files))
+    stored = [name for name in spec.types if name != ROW_POSITION]
+    columns = converter.records.columns if converter.records else stored
     with convert_feature_errors(where):
         if isinstance(session, ClusterEngine):
             tasks = SourceTasks(session, opened, columns)
             session.add_files(table, converter.convert_in_tasks(tasks, session.scratch()))
         else:
-            batches = converter.convert(one.table for one in opened.batches(columns))
+            batches = converter.convert(map(converter.add_position, opened.batches(columns)))
             session.add_batches(table, pa.RecordBatchReader.from_batches(converter.schema, batches))
         converter.require_keys_and_times()
         converter.report_skipped(opened.files)
         if spec.time is None and spec.latest:
             _require_unique_keys(session, spec, table, where)
+        if (warnings := get_collected()) is not None:
+            warnings += _check_ties(session, spec, table)
+            warnings += check_marked_keys(opened, spec, converter.incomplete)
     return table
+
+
+def _check_ties(session: SqlSession, spec: ViewSpec, table: str) -> list[str]:
+    if spec.position or not (spec.time and spec.latest):
+        return []
+    with split_events(session, spec, table) as buckets:
+        ties = sum(session.read(count_ties(spec, one)).read_all()[0][0].as_py() for one in buckets)
+    return [describe_ties(spec, ties)] if ties else []
 
 
 class RecordConverter:
@@ -165,11 +182,18 @@ class _Converter:
         self._subject, self.erased_rows = subject, 0
         self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
         self._zones = defaultdict[str, set[bool]](set)
-        self._filled = set[str]()
+        self._filled, self.incomplete = set[str](), set[str]()
+        """The columns that have values, and those that have missing values."""
         self.records = RecordConverter(source, spec) if source.is_topic else None
         self._skipped, self._examples = Counter[str](), dict[str, Skipped]()
         """For each reason, the number of a topic's records that do not count, and one of them."""
         self.schema = pa.schema({name: ARROW_TYPES[kind] for name, kind in spec.types.items()})
+
+    def add_position(self, batch: LoadedTable) -> pa.Table:
+        """Return the rows, with their place in the source if the view needs it."""
+        if ROW_POSITION not in self._types:
+            return batch.table
+        return batch.table.append_column(ROW_POSITION, [batch.file << _LINE_BITS | batch.line])
 
     def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
         """Yield typed batches. Text waits on disk until the format of its whole column is known."""
@@ -231,6 +255,7 @@ class _Converter:
         for path, other in tasks.map(partial(self._write_file, formats, folder)):
             files.append(path)
             self.erased_rows += other.erased_rows
+            self.incomplete |= other.incomplete
             self._filled |= other._filled  # noqa: SLF001 - the task's copy of this object
             self._skipped += other._skipped  # noqa: SLF001
             self._examples = other._examples | self._examples  # noqa: SLF001
@@ -244,7 +269,7 @@ class _Converter:
         path = f"{folder}/{uuid4().hex}.parquet"
         with pq.ParquetWriter(path, self.schema) as writer:
             for batch in batches:
-                converted = self._convert_piece(batch.table, formats)
+                converted = self._convert_piece(self.add_position(batch), formats)
                 writer.write_table(pa.Table.from_batches(converted, self.schema))
         yield path, self
 
@@ -269,6 +294,7 @@ class _Converter:
                 self._convert_column(piece[name], name, formats[name]) for name in self._types
             ]
             table = pa.table(columns, schema=self.schema)
+        self.incomplete.update(name for name in self._types if table[name].null_count)
         for name, kind in self._types.items():
             if table[name].null_count < len(table):
                 self._filled.add(name)
@@ -326,6 +352,8 @@ class _Converter:
             if key.column == name:
                 fault += f", which is the type of the key {key.name!r} in the schema"
                 remedy = f"make that key a string, {remedy}"
+        if name == self._spec.sequence:
+            remedy = f"state the type of the `sequence`, as in `types: {{{name}: timestamp}}`"
         if kind is ColumnType.FLOAT and cell.lower() in {"true", "false", "yes", "no"}:
             remedy = f"add `types: {{{name}: boolean}}` to the view"
         return ContractError(

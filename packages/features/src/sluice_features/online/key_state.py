@@ -67,6 +67,10 @@ class Merger:
         self._spec, self._layout = spec, Layout(spec)
         self._places = {name: place for place, name in enumerate(sorted(spec.types), CELLS)}
         self._latest = [self._places[one.column] for one in spec.latest]
+        sequence = [self._places[spec.sequence]] if spec.sequence else []
+        self._ranks = [*sequence, KNOWN, *(self._places[name] for name in spec.position)]
+        self.ties = 0
+        """How often only their values have chosen the latest of two events."""
         self._partials = [
             (place, function)
             for place, one in enumerate(spec.aggregates)
@@ -100,12 +104,17 @@ class Merger:
             if (
                 last is None
                 or event[HAPPENED] > last[HAPPENED]
-                or (event[HAPPENED] == last[HAPPENED] and self._rank(event) > self._rank(last))
+                or (event[HAPPENED] == last[HAPPENED] and self._wins_tie(event, last))
             ):
                 state.latest = event
 
-    def _rank(self, event: Event) -> tuple[Any, ...]:
-        return event[KNOWN], rank_cells([event[place] for place in self._latest])
+    def _wins_tie(self, event: Event, last: Event) -> bool:
+        new, old = (
+            [rank_cells([one[place] for place in places]) for places in (self._ranks, self._latest)]
+            for one in (event, last)
+        )
+        self.ties += new[0] == old[0] and new != old
+        return new > old
 
     def _merge_tiles(
         self, states: Sequence[KeyState], cutoff: int

@@ -7,9 +7,10 @@ happens to its job and however many jobs there are.
 
 import heapq
 import secrets
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any, Final, Self
 
 import pyarrow as pa
@@ -37,8 +38,10 @@ from sluice_features.online.stream_fields import (
     hold_back,
     pack_waiting,
     read_fields,
+    read_rows,
     read_waiting,
 )
+from sluice_features.online.versions import Versions
 from sluice_features.online.writer import check_source, drop_abandoned_fills, explain_lost_fill
 from sluice_features.sql.events import build_events, name_column
 from sluice_features.sql.session import SqlSession
@@ -66,6 +69,8 @@ class Batch:
     last_skipped: str = ""
     erased: Collection[bytes] = ()
     """The keys to leave out, in addition to those that the store had recorded as erased."""
+    last_changes: Mapping[bytes, KeyedEvent] = field(default_factory=dict)
+    """For a view with `until`, what `StreamCopy.read_rows` returns after this batch."""
 
 
 def select_events(session: SqlSession, spec: ViewSpec, rows: pa.Table) -> list[KeyedEvent]:
@@ -127,6 +132,17 @@ class StreamCopy:
         """Whether model servers read this copy."""
         return self._table.startswith(VIEW_PREFIX)
 
+    @property
+    def ties(self) -> int:
+        """How often a tie has decided a latest value since the copy was opened."""
+        return self._merger.ties
+
+    def read_rows(self, fields: Iterable[bytes] | None) -> dict[bytes, KeyedEvent]:
+        """Return the key and the last change of some rows of the source, or of all rows."""
+        if fields is None:
+            fields = chain.from_iterable(self._backend.scan(self._table))
+        return read_rows(self._backend, self._table, fields)
+
     def apply(self, batch: Batch, *, is_followed: bool = False) -> bool:
         """Store a batch, and return False instead if something else has changed the copy.
 
@@ -135,8 +151,12 @@ class StreamCopy:
         """
         cutoff, change = max(batch.now, self.stream.cutoff), Change({}, [])
         self._erased.update(batch.erased)
-        visible = self._select_visible(batch.events, cutoff + self.status.spec.inclusive, change)
-        counts = self._add_events(visible, cutoff, change) if visible else {}
+        limit = cutoff + self.status.spec.inclusive
+        if self.status.spec.until:
+            counts = self._add_versions(batch, cutoff, change)
+        else:
+            visible = self._select_visible(batch.events, limit, change)
+            counts = self._add_events(visible, cutoff, change) if visible else {}
         status, stream = self.status, self.stream
         status = status.model_copy(
             update=counts
@@ -252,24 +272,47 @@ class StreamCopy:
                 states[key].added.append(event)
         else:
             change.values.update(add_first_deliveries(status.spec, events, states, read))
-        changed = {key: state for key, state in states.items() if state.added}
+        counts = self._write_values(states, events, cutoff, change)
+        change.values.update({key + STATE: one.pack() for key, one in states.items() if one.added})
+        late = sum(event[HAPPENED] < status.as_of - LATE_AFTER for _, event in events)
+        return counts | {
+            "keys": status.keys + stored.count(None),
+            "late_events": status.late_events + late * self.is_served,
+        }
+
+    def _add_versions(self, batch: Batch, cutoff: int, change: Change) -> dict[str, Any]:
+        """Do the work of `_add_events` for a view with `until`. A key without rows is deleted."""
+        self._drop_erased([one for one in batch.last_changes.values() if one[0]])
+        for row, (key, last) in batch.last_changes.items():
+            if key in self._erased:
+                change.deleted.append(row)
+            else:
+                change.values[row] = pack_waiting(key, last)
+        spec, read = self.status.spec, partial(read_fields, self._backend, self._table)
+        versions = Versions(spec, self._drop_erased(list(batch.events)))
+        due = self._select_visible(list(versions.iter_moments()), cutoff + spec.inclusive, change)
+        states = versions.update((key for key, _ in due), cutoff + spec.inclusive, read, change)
+        change.deleted.extend(empty := [key for key, state in states.items() if not state.added])
+        keys = self.status.keys + read(list(states)).count(None) - len(empty)
+        return self._write_values(states, due, cutoff, change) | {"keys": keys}
+
+    def _write_values(
+        self, states: dict[bytes, KeyState], events: list[KeyedEvent], cutoff: int, change: Change
+    ) -> dict[str, Any]:
+        status, changed = self.status, {key: state for key, state in states.items() if state.added}
         values = self._merger.merge(list(changed.values()), cutoff) if changed else []
         check_size(status.spec, largest := max(map(len, values), default=0))
-        for (key, state), value in zip(changed.items(), values, strict=True):
-            change.values[key], change.values[key + STATE] = value, state.pack()
+        change.values.update(zip(changed, values, strict=True))
         happened, known = ([event[place] for _, event in events] for place in (HAPPENED, KNOWN))
-        late = sum(one < status.as_of - LATE_AFTER for one in happened) if self.is_served else 0
         return {
-            "keys": status.keys + stored.count(None),
-            "late_events": status.late_events + late,
             "largest_value": max(status.largest_value, largest),
             "newest_event": _find_greatest(happened, status.newest_event),
             "newest_known": _find_greatest(known, status.newest_known),
         }
 
 
-def _find_greatest(times: list[int], before: int | None) -> int:
-    return max(times if before is None else [*times, before])
+def _find_greatest(times: list[int], before: int | None) -> int | None:
+    return max(times if before is None else [*times, before], default=None)
 
 
 def _list_names(stored: bytes | None) -> tuple[object, ...]:

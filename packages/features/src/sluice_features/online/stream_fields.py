@@ -10,7 +10,7 @@ from pydantic_core import from_json, to_json
 
 from sluice_features.online.backend import STATUS, Backend, Change
 from sluice_features.online.erasures import Erasures
-from sluice_features.online.key_state import END_OF_JSON, Event
+from sluice_features.online.key_state import END_OF_JSON, Event, KeyedEvent
 from sluice_features.online.keys import SEPARATOR
 from sluice_features.online.status import ViewStatus, unpack_status
 
@@ -22,6 +22,10 @@ EVENT_ID: Final = SEPARATOR + b"i"
 """Between a key and an `id`, it names the number of that event."""
 SLOT: Final = STATUS + b"%d"
 """Names an event that is not visible yet, because its time is in the future."""
+VERSIONS: Final = SEPARATOR + b"v"
+"""After a key, it names the versions that have not ended, in a view with `until`."""
+ROW: Final = STATUS + b"r"
+"""Before the name of a source's row, it names the row's last change and its key in the view."""
 _READ_FIELDS: Final = 10_000
 
 
@@ -32,8 +36,16 @@ def read_fields(backend: Backend, table: str, fields: Sequence[bytes]) -> list[b
 
 
 def pack_waiting(key: bytes, event: Event) -> bytes:
-    """Return the content of a slot."""
+    """Return the content of a slot or a row."""
     return to_json(event) + END_OF_JSON + key
+
+
+def read_rows(backend: Backend, table: str, fields: Iterable[bytes]) -> dict[bytes, KeyedEvent]:
+    """Return the key and the last change for those of the fields that are stored rows."""
+    rows = [one for one in fields if one.startswith(ROW)]
+    stored = zip(rows, read_fields(backend, table, rows), strict=True)
+    parts = {row: value.partition(END_OF_JSON) for row, value in stored if value}
+    return {row: (key, from_json(change)) for row, (change, _, key) in parts.items()}
 
 
 def read_waiting(
@@ -58,6 +70,9 @@ def erase_keys(backend: Backend, table: str, view: ViewStatus, erasures: Erasure
     change_status(backend, table, lambda status: status, list_slots)
     keys = set[bytes]()
     for batch in backend.scan(table):
+        rows = read_rows(backend, table, batch).items()
+        if fields := [row for row, (key, _) in rows if key and is_erased(key)]:
+            backend.delete(table, fields)
         if fields := list(filter(is_erased, batch)):
             backend.delete(table, fields)
             keys.update(one for one in fields if one.count(SEPARATOR) < len(view.spec.keys))

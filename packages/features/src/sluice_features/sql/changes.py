@@ -66,6 +66,8 @@ def build_changes(spec: ViewSpec, times: str, history: exp.Query, time: str) -> 
 def _iter_cutoffs(spec: ViewSpec) -> Iterator[str]:
     """Yield the first time at which an event is visible, and at which it has left each window."""
     yield "known + 1"
+    if spec.until:
+        yield "COALESCE(ended, known) + 1"
     if spec.latest and spec.max_age is not None:
         yield f"happened + {spec.max_age + 1}"
     tile = spec.tile

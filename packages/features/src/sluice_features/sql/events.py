@@ -45,11 +45,23 @@ def list_keys(spec: ViewSpec) -> str:
     return ", ".join(name_column(spec, key.column) for key in spec.keys)
 
 
+def list_ranks(spec: ViewSpec) -> list[str]:
+    """Return the columns of `build_events` that choose the latest event, before its values do."""
+    sequence = [name_column(spec, spec.sequence)] if spec.sequence else []
+    return ["happened", *sequence, "known", *(name_column(spec, one) for one in spec.position)]
+
+
+def order_latest_first(spec: ViewSpec) -> str:
+    """Return the sort order in which the latest event of a key is its first."""
+    cells = (name_column(spec, one.column) for one in spec.latest)
+    return ", ".join(f"{name} DESC" for name in dict.fromkeys((*list_ranks(spec), *cells)))
+
+
 def build_events(spec: ViewSpec, table: str) -> exp.Select:
     """Return the events that count, with generated column names.
 
     `happened` and `known` are the event's times in microseconds, and `match0`, `match1` and so on
-    are true if it meets the conditions of that aggregate.
+    are true if it meets the conditions of that aggregate. A view with `until` also has `ended`.
     """
     happened = to_microseconds(spec.time) if spec.time else exp.Literal.number(0)
     known = happened.copy()
@@ -63,6 +75,7 @@ def build_events(spec: ViewSpec, table: str) -> exp.Select:
             *(quote_column(name).as_(name_column(spec, name)) for name in sorted(spec.types)),
             happened.as_("happened"),
             known.as_("known"),
+            *([to_microseconds(spec.until).as_("ended")] if spec.until else []),
             *(
                 _build_filter(aggregate.where).as_(f"match{place}")
                 for place, aggregate in enumerate(spec.aggregates)
@@ -100,6 +113,16 @@ def select_duplicate_key(spec: ViewSpec, table: str) -> exp.Select:
         f"SELECT {keys}, COUNT(*) AS copies GROUP BY {keys} HAVING COUNT(*) > 1 "
         f"ORDER BY {keys} LIMIT 1"
     ).from_(build_events(spec, table).subquery("events"))
+
+
+def count_ties(spec: ViewSpec, table: str) -> exp.Select:
+    """Return the number of times at which only their values choose among the events of a key."""
+    cells = (name_column(spec, one.column) for one in spec.latest)
+    differ = " OR ".join(f"MIN({c}) < MAX({c}) OR COUNT({c}) % COUNT(*) > 0" for c in cells)
+    group = ", ".join([list_keys(spec), *list_ranks(spec)])
+    tied = parse_select(f"SELECT 1 AS tie GROUP BY {group} HAVING {differ}")
+    events = build_events(spec, table).subquery("events")
+    return parse_select("SELECT COUNT(*) AS total").from_(tied.from_(events).subquery("tied"))
 
 
 def _build_filter(conditions: Iterable[Condition]) -> exp.Expr:

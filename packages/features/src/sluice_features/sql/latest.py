@@ -8,13 +8,16 @@ hash join fetches its values. If no event can be late, DuckDB's faster ASOF join
 # ruff: noqa: S608 - the text contains only generated names and integers
 
 from sluice_features.definition import ViewSpec
-from sluice_features.sql.events import list_keys, name_column
+from sluice_features.sql.events import list_keys, name_column, order_latest_first
 from sluice_features.sql.plan import RUNNING, ViewPlan
+from sluice_features.sql.windows import add_visible_minimum
 
 
 def add_latest(plan: ViewPlan, *, use_asof: bool) -> str:
     """Add the steps for `spec.latest`, and return the name of the table with the features."""
     spec = plan.spec
+    if spec.until:
+        return _add_versions(plan)
     if use_asof and spec.time and not spec.known_at:
         return _add_asof_join(plan)
     rows, winners = _add_stamps(plan) if spec.time else plan.rows, _add_winners(plan)
@@ -31,20 +34,46 @@ def add_latest(plan: ViewPlan, *, use_asof: bool) -> str:
     )
 
 
+def _add_versions(plan: ViewPlan) -> str:
+    """Rank all events, because an older one is the latest again when a newer one has ended."""
+    spec, keys = plan.spec, list_keys(plan.spec)
+    values = (
+        f"{name_column(spec, c.column)} AS {_name_value(spec, c.column)}" for c in spec.latest
+    )
+    ranked = plan.add(
+        "ranked",
+        f"""
+        SELECT {keys}, happened, known, ended, {", ".join(values)},
+          ROW_NUMBER() OVER (PARTITION BY {keys} ORDER BY {order_latest_first(spec)}) AS recency
+        FROM {plan.events}
+        """,
+    )
+    chosen = add_visible_minimum(plan, ranked, "recency")
+    return plan.add(
+        "latest",
+        f"SELECT row_id, {_select_recent(plan)} FROM {plan.rows} JOIN {chosen} USING (row_id) "
+        f"LEFT JOIN {ranked} USING ({keys}, recency)",
+    )
+
+
 def _add_asof_join(plan: ViewPlan) -> str:
     spec, rows, winners = plan.spec, plan.rows, _add_winners(plan)
     keys = (name_column(spec, key.column) for key in spec.keys)
     equal = " AND ".join(f"{rows}.{key} = {winners}.{key}" for key in keys)
+    return plan.add(
+        "latest",
+        f"SELECT row_id, {_select_recent(plan)} FROM {rows} "
+        f"ASOF LEFT JOIN {winners} ON {equal} AND cutoff > known",
+    )
+
+
+def _select_recent(plan: ViewPlan) -> str:
+    spec = plan.spec
     is_recent = "TRUE" if spec.max_age is None else f"happened >= cutoff - {spec.max_age}"
-    features = ", ".join(
+    return ", ".join(
         f"CASE WHEN {is_recent} THEN {_name_value(spec, one.column)} END "
         f"AS {plan.name_feature(one.name)}"
         for one in spec.latest
-    )
-    return plan.add(
-        "latest",
-        f"SELECT row_id, {features} FROM {rows} "
-        f"ASOF LEFT JOIN {winners} ON {equal} AND cutoff > known",
     )
 
 
@@ -57,15 +86,18 @@ def _add_stamps(plan: ViewPlan) -> str:
     """Give each row the `known` of its latest event."""
     keys, events = list_keys(plan.spec), plan.events
     if plan.spec.known_at:  # an event that arrives after a newer one is never the latest
+        rank = "happened"
+        if plan.spec.sequence:
+            order = f"happened, {name_column(plan.spec, plan.spec.sequence)}"
+            rank = f"DENSE_RANK() OVER (PARTITION BY {keys} ORDER BY {order})"
         events = plan.add(
             "newest",
             f"""
             SELECT {keys}, known FROM (
-              SELECT {keys}, known, happened,
-                MAX(happened) OVER (PARTITION BY {keys} ORDER BY known, happened {RUNNING})
-                  AS newest
-              FROM {events}
-            ) AS arrivals WHERE happened = newest
+              SELECT {keys}, known, turn,
+                MAX(turn) OVER (PARTITION BY {keys} ORDER BY known, turn {RUNNING}) AS newest
+              FROM (SELECT {keys}, known, {rank} AS turn FROM {events}) AS turns
+            ) AS arrivals WHERE turn = newest
             """,
         )
     return plan.add(
@@ -89,7 +121,7 @@ def _add_winners(plan: ViewPlan) -> str:
     spec, group = plan.spec, f"{list_keys(plan.spec)}, known"
     cells = {name_column(spec, one.column): _name_value(spec, one.column) for one in spec.latest}
     columns = ", ".join([group, "happened", *(f"{old} AS {new}" for old, new in cells.items())])
-    order = ", ".join(f"{name} DESC" for name in ("happened", *cells))
+    order = order_latest_first(spec)
     ties = plan.add(
         "ties", f"SELECT {group} FROM {plan.events} GROUP BY {group} HAVING COUNT(*) > 1"
     )

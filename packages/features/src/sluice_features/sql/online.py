@@ -3,11 +3,12 @@
 
 from sqlglot import exp
 
-from sluice_features.definition import Aggregate, Function, ViewSpec
+from sluice_features.definition import ROW_POSITION, Aggregate, Function, ViewSpec
 from sluice_features.sql.events import (
     build_events,
     list_keys,
     name_column,
+    order_latest_first,
     parse_select,
 )
 
@@ -18,8 +19,9 @@ def build_counts(spec: ViewSpec, table: str, as_of: int, previous: int) -> exp.S
     The one row has `events`, `newest_event`, `newest_known`, `checksum`, and in `earlier` the
     number of events that happened before the time `previous`.
     """
-    unfiltered = spec.model_copy(update={"where": (), "id": None, "aggregates": ()})
-    cells = ", ".join(name_column(spec, name) for name in sorted(spec.types))
+    unfiltered = spec.model_copy(update={"where": (), "id": None, "aggregates": (), "until": None})
+    fixed = spec.types.keys() - {ROW_POSITION, spec.until}  # later events can change these two
+    cells = ", ".join(name_column(spec, name) for name in sorted(fixed))
     return parse_select(
         "SELECT COUNT(*) AS events, MAX(happened) AS newest_event, MAX(known) AS newest_known, "
         f"CAST(SUM(HASH({cells}) % {2**31}) AS BIGINT) AS checksum, "
@@ -52,6 +54,8 @@ def build_values(spec: ViewSpec, table: str, as_of: int) -> exp.Query:
 
 def _select_visible(spec: ViewSpec, table: str, as_of: int) -> exp.Select:
     events = parse_select("SELECT *").from_(build_events(spec, table).subquery("events"))
+    if spec.until:
+        events = events.where(f"ended IS NULL OR ended >= {as_of + spec.inclusive:d}")
     return events.where(f"known < {as_of + spec.inclusive:d}") if spec.time else events
 
 
@@ -65,7 +69,7 @@ def _select_heads(spec: ViewSpec, totals: dict[int, str]) -> str:
     named = ", ".join(f"{cell} AS latest{place}" for place, cell in enumerate(cells))
     last = f"SELECT {keys}, happened, {named} FROM visible"
     if spec.time:  # otherwise each key has one row
-        order = ", ".join(f"{name} DESC" for name in ("happened", "known", *cells))
+        order = order_latest_first(spec)
         last = (
             f"SELECT * FROM (SELECT {keys}, happened, {named}, ROW_NUMBER() OVER (PARTITION BY "
             f"{keys} ORDER BY {order}) AS recency FROM visible) AS ranked WHERE recency = 1"

@@ -8,6 +8,7 @@ and maximums work like sums, and a large value leaves no rounding error behind.
 
 Blocks are as long as the window. A late event has a shorter span, which may lie inside a block. It
 then uses the longest block size at which it reaches a border, and rows read each size in use.
+The same holds for a version of a row, whose span ends when it is replaced.
 """
 
 # ruff: noqa: S608 - the text contains only generated names and integers
@@ -21,6 +22,8 @@ from sluice_features.sql.plan import RUNNING, ViewPlan
 
 _SIZE_RATIO: Final = 8
 """The ratio of successive block sizes. A larger one means fewer sizes, but more pieces per span."""
+_FOREVER: Final = 2**59
+"""A window that is longer than the range of timestamps."""
 _QUANTA: Final = (2.0**12, 2.0**-16, 2.0**-44)
 """Values are split into multiples of these and a remainder, whose sums are exact for magnitudes
 from about 1e-9 to 1e19. A sum then does not depend on the engine or on the order of its terms."""
@@ -94,13 +97,22 @@ def add_windows(plan: ViewPlan) -> list[str]:
         measures = _Measures(plan, [one for one in aggregates if one.over == over])
         if plan.spec.time is None:
             partials = _add_totals(plan, measures)
-        elif over is None:
+        elif over is None and not plan.spec.until:
             partials = _add_unlimited(plan, measures)
         else:
-            partials = _add_window(plan, measures, over)
+            partials = _add_window(plan, measures, over or _FOREVER, plan.events)
         query = f"SELECT row_id, {measures.features} FROM {partials} GROUP BY row_id"
         tables.append(plan.add("aggregates", query))
     return tables
+
+
+def add_visible_minimum(plan: ViewPlan, events: str, column: str) -> str:
+    """Return a table with each row's minimum of a column, over the events that it sees."""
+    measures = _Measures(plan, ())
+    measures.inputs[column], measures.partials["MIN(input0)"] = "input0", "partial0"
+    partials = _add_window(plan, measures, _FOREVER, events)
+    query = f"SELECT row_id, MIN(partial0) AS {column} FROM {partials} GROUP BY row_id"
+    return plan.add("minimum", query)
 
 
 def _add_totals(plan: ViewPlan, measures: _Measures) -> str:
@@ -124,19 +136,21 @@ def _add_unlimited(plan: ViewPlan, measures: _Measures) -> str:
     return _add_running(plan, measures, keys, plan.add("pieces", pieces), probes)
 
 
-def _add_window(plan: ViewPlan, measures: _Measures, over: int) -> str:
+def _add_window(plan: ViewPlan, measures: _Measures, over: int, events: str) -> str:
     spec, keys = plan.spec, list_keys(plan.spec)
     sizes, inputs = _list_sizes(spec, over), ", ".join(measures.inputs.values())
     reaches_border = " ".join(
         f"WHEN {_round_down('opens', size)} + {size} <= closes THEN {size}" for size in sizes
     )
+    closes = f"{_round_down('happened', spec.tile)} + {spec.tile + over}"
+    if spec.until:
+        closes = f"CASE WHEN ended < {closes} THEN ended + 1 ELSE {closes} END"
     spans = plan.add(
         "spans",
         f"""
         SELECT *, CAST(CASE {reaches_border} END AS BIGINT) AS block_size FROM (
-          SELECT {keys}, {measures.select_inputs()}, known + 1 AS opens,
-            {_round_down("happened", spec.tile)} + {spec.tile + over} AS closes
-          FROM {plan.events}
+          SELECT {keys}, {measures.select_inputs()}, known + 1 AS opens, {closes} AS closes
+          FROM {events}
         ) AS spans WHERE opens < closes
         """,
     )

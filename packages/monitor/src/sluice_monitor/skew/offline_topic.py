@@ -15,7 +15,7 @@ from sluice_features.sql.events import parse_select, quote_column, quote_table, 
 from sluice_features.sql.session import SqlSession
 from sluice_ledger.served_rows import SkewVerdict
 from sluice_package.logged_features import LoggedFill, LoggedLookup
-from sluice_topics.metadata import OFFSET, PARTITION, TIMESTAMP
+from sluice_topics.metadata import OFFSET, PARTITION, REPLACED_BY, TIMESTAMP
 from sluice_topics.ranges import TopicVersion
 from sqlglot import exp
 from typing_extensions import override
@@ -31,6 +31,7 @@ _POSITION: Final[dict[str, ValueType]] = {
     OFFSET: "integer",
     TIMESTAMP: "timestamp",
 }
+_REPLACEMENT: Final[dict[str, ValueType]] = dict.fromkeys(REPLACED_BY, "integer")
 _Lookups = Sequence[tuple[Key, LoggedLookup]]
 
 
@@ -38,7 +39,8 @@ class OfflineTopic(OfflineView):
     """The events of one view, as its topic has them now. Bad records are skipped, as online."""
 
     def __init__(self, session: SqlSession, view: OnlineView) -> None:
-        super().__init__(session, view.skip_bad_records(), _POSITION)
+        further = _POSITION | _REPLACEMENT if view.spec.until else _POSITION
+        super().__init__(session, view.skip_bad_records(), further)
         self._ranges = TopicVersion.parse(self._version).ranges
 
     @override
@@ -100,16 +102,29 @@ class OfflineTopic(OfflineView):
             ends = parse_offsets(fill.snapshot).items()
             limits += [(mark, partition, end, self._find_cutoff(fill)) for partition, end in ends]
         names = [CUTOFF, PARTITION, "sluice:end", "sluice:known"]
-        ends_table = self._add(pa.table(list(map(list, zip(*limits, strict=True))), names=names))
+        table = pa.table(list(map(list, zip(*limits, strict=True))), names=names)
         keys = self._add(self._build_keys(wanted, [*(key.column for key in spec.keys), CUTOFF]))
         clocks = filter(None, (spec.time, spec.known_at))
-        return (
+        query = (
             self._join_keys(keys)
-            .select(*map(quote_column, (*spec.types, CUTOFF)))
-            .join(quote_table(ends_table), using=[_quote(CUTOFF), _quote(PARTITION)])
+            .select(*(quote_column(name) for name in (*spec.types, CUTOFF) if name != spec.until))
+            .join(quote_table(self._add(table)), using=[_quote(CUTOFF), _quote(PARTITION)])
             .where(quote_column(OFFSET) < quote_column("sluice:end"))
             .where(*(to_microseconds(name) < quote_column("sluice:known") for name in clocks))
         )
+        return self._select_until(query, spec.until, table) if spec.until else query
+
+    def _select_until(self, query: exp.Select, until: str, limits: pa.Table) -> exp.Select:
+        """Add the end of each version, if the fill had the record that ends it."""
+        partition, offset = REPLACED_BY
+        table = self._add(limits.rename_columns([CUTOFF, partition, "sluice:read", "sluice:due"]))
+        is_applied = exp.and_(
+            quote_column(offset) < quote_column("sluice:read"),
+            to_microseconds(until) < quote_column("sluice:due"),
+        )
+        return query.join(
+            quote_table(table), using=[_quote(CUTOFF), _quote(partition)], join_type="left"
+        ).select(exp.case().when(is_applied, quote_column(until)).as_(until, quoted=True))
 
     def _find_horizon(self, fills: Sequence[LoggedFill]) -> int:
         """Return the time from which the topic still has every record that the fills had."""

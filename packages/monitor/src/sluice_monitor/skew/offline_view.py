@@ -13,10 +13,12 @@ from sluice_components.ingest.views.events import ARROW_TYPES, load_events
 from sluice_components.ingest.views.history import add_rows, read_features
 from sluice_components.materialize.views import OnlineView
 from sluice_features import definition
+from sluice_features.online.status import parse_offsets
 from sluice_features.sql.events import (
     build_events,
     list_keys,
     name_column,
+    order_latest_first,
     parse_select,
     quote_table,
 )
@@ -97,6 +99,8 @@ class OfflineView:
             return NEVER
         if not fill.snapshot:  # the values were not computed from a source
             return fill.as_of + self._spec.inclusive
+        if self._spec.until and not parse_offsets(fill.snapshot):  # `newest_known` lacks deletions
+            return fill.as_of + self._spec.inclusive
         return -NEVER if fill.newest_known is None else fill.newest_known + 1
 
     def _inspect(self, fill: LoggedFill) -> tuple[SourceState, int]:
@@ -122,7 +126,10 @@ class OfflineView:
     def _recompute(self, lookups: Sequence[tuple[Key, LoggedLookup]]) -> list[Recomputed]:
         spec = self._spec
         cutoffs = [self._find_cutoff(lookup.fill) for _, lookup in lookups]
-        columns = [exp.alias_(name_column(spec, name), name, quoted=True) for name in spec.types]
+        cells = {name: name_column(spec, name) for name in spec.types}
+        if spec.until:
+            cells[spec.until] = f"CASE WHEN ended < cutoff THEN {cells[spec.until]} END"
+        columns = [exp.alias_(cell, name, quoted=True) for name, cell in cells.items()]
         copies = self._select_copies(spec, _list_both(lookups, cutoffs)).select(
             *columns, exp.alias_("cutoff", CUTOFF, quoted=True), append=False
         )
@@ -162,10 +169,9 @@ class OfflineView:
         spec = self._spec
         wanted = {(*key, self._find_cutoff(lookup.fill)) for key, lookup in lookups}
         most, keys = min(MAX_KEY_EVENTS, MAX_EVENTS // len(wanted)), list_keys(spec)
-        order = ["happened", "known", *(name_column(spec, one.column) for one in spec.latest)]
         numbered = parse_select(
             f"SELECT *, ROW_NUMBER() OVER (PARTITION BY {keys}, cutoff "
-            f"ORDER BY {' DESC, '.join(order)} DESC) AS place"
+            f"ORDER BY {order_latest_first(spec)}) AS place"
         ).from_(
             self._select_copies(spec.model_copy(update={"id": None}), list(wanted)).subquery(
                 "copies"
