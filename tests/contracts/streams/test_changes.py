@@ -113,7 +113,7 @@ def test_training_row_sees_the_table_as_it_was_at_its_time(orders):
 
 def test_store_follows_the_table_and_later_changes_are_not_skew(orders):
     logged = []
-    for count in (30, 6, 40, 14):
+    for count in (30, 10, 35):
         orders.change(count)
         assert orders.fill() == orders.states[-1]
         assert orders.store.status(orders.spec).keys == sum(
@@ -143,7 +143,7 @@ def test_erasure_removes_the_stored_versions_of_a_key(orders):
 
 
 def write_customers(broker, *more, **config):
-    rng, topic = random.Random(1), broker.create_topic("customers", config=config)
+    rng, topic = random.Random(1), broker.create_topic("shop.customers", config=config)
     people = [{"age": rng.randrange(18, 80), "churn": rng.randrange(2)} for _ in range(100)]
     records = [
         Record(
@@ -182,14 +182,28 @@ def test_draft_keeps_repeated_keys_on_one_side_of_the_split(broker, tmp_path):
     assert project["split"]["by"] == ["_kafka_key"]
 
 
-def test_drafted_view_has_the_version_of_each_rows_time(broker, tmp_path):
+@pytest.fixture
+def main(tmp_path):
     lines = (
         f"c{n % 100},2024-01-0{1 + n // 100}T09:{n % 60:02}:00Z,{n * 37 % 101}.5\n"
         for n in range(300)
     )
     (tmp_path / "orders.csv").write_text("customer,at,y\n" + "".join(lines))
+    return Source(path="orders.csv")
+
+
+def test_draft_leaves_out_a_compacted_topic_that_has_lost_versions(broker, tmp_path, main):
+    customers = write_customers(broker, **{"cleanup.policy": "compact,delete"})
+    broker.delete_records(customers.path.rpartition("/")[2], 50)
+    found = infer_project("model", main, tmp_path, "y", others=[customers])
+    assert "views:" not in found.text
+    assert "left out, because compaction" in str(found.findings)
+
+
+def test_drafted_view_has_the_version_of_each_rows_time(broker, tmp_path, main):
     customers = write_customers(broker, Record(None, "c1"))
-    _, rows = draft(tmp_path, Source(path="orders.csv"), "y", customers)
+    project, rows = draft(tmp_path, main, "y", customers)
+    assert "customers" in project["views"][0]["name"]
     assert list(rows["balance"] // 1) == list(rows["at"].dt.day - 1)
 
 

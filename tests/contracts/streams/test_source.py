@@ -224,6 +224,7 @@ def test_bad_records_fail_or_are_counted(orders, tmp_path):
     assert frame["n"].tolist() == [1, 3, 5]
     assert found["versions"][orders.path].endswith("/0:0-7=7/skipped=4")
     counts = [warning.rpartition("; skipped ")[2] for warning in found["warnings"]]
+    assert "changes: upsert" in counts.pop()
     assert counts == ["2 such records", "1 such record", "1 such record"]
 
 

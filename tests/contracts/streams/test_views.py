@@ -22,7 +22,7 @@ from sluice_components.materialize.views import OnlineView
 from sluice_components.project.config import Project
 from sluice_components.project.source import Source
 from sluice_components.table.topic_file import list_warnings
-from sluice_features.online import open_store
+from sluice_features.online import StoreError, open_store
 from sluice_features.online.keys import to_datetime
 from sluice_features.online.writer import read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
@@ -211,6 +211,20 @@ def test_copy_is_built_again_if_its_offsets_no_longer_apply(create, caplog):
     world.send(*[pay(2)] * 4)
     assert (world.fill().events, world.count(), world.count(2)) == (4, 0, 4)
     assert "the topic was deleted and created again" in caplog.text
+
+
+def test_future_events_are_reported_and_an_emptied_topic_is_refused(create, monkeypatch):
+    world = create()
+    world.send(*map(pay, range(20)), pay(ago=-9 * HOUR))
+    world.fill()
+    assert describe_view(SPEC, world.fill(), NOW).state == "incomplete"
+    world.broker.delete_topic(world.topic)
+    world.broker.create_named_topic(world.topic)
+    with pytest.raises(StoreError, match="from 20 keys to 0"):
+        world.fill()
+    assert (describe_view(SPEC, world.status, NOW).state, world.count()) == ("refused", 1)
+    monkeypatch.setenv("SLUICE_ALLOW_SHRINK", SPEC.name)
+    assert describe_view(SPEC, world.fill(), NOW).state == "ok"
 
 
 def test_fill_continues_a_copy_until_it_is_old_or_lacks_an_entity(create, monkeypatch):

@@ -59,7 +59,7 @@ def test_a_label_has_the_formats_of_the_http_api(value, changes):
 
 def test_an_avro_timestamp_is_the_time_of_a_label():
     class AvroDecoder:
-        def decode(self, _):
+        def decode(self, *_):
             return LABEL | {"at": datetime.fromtimestamp(5, UTC)}
 
     (outcome,) = parse_outcomes(LABELS, [Message(0, None)], AvroDecoder())

@@ -232,7 +232,7 @@ def test_registry_outage_is_reported_and_rejects_nothing() -> None:
 
     class UnavailableDecoder(Decoder):
         @override
-        def decode(self, value: bytes | None) -> Decoded:
+        def decode(self, *_: Any, **__: Any) -> Decoded:
             rig.context.stop.set()
             raise TopicError("down", code="SchemaRegistryUnavailable")
 

@@ -10,13 +10,15 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
-from sluice_topics.metadata import CHANGED_AT, KEY
+from sluice_topics.metadata import CHANGED_AT, KEY, REPLACED_AT
+from sluice_topics.ranges import TopicVersion
 
 from sluice_components.draft.links import Table, is_id_name
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.views import Proposal
 from sluice_components.ingest.topic_keys import count_keys, describe_repeats, warn_of_repeats
 from sluice_components.project.source import Source
+from sluice_components.table.topic_file import TopicFile
 
 _CAUSES: Final = {
     "append": "its records have Kafka Connect's schema wrapper",
@@ -42,6 +44,15 @@ def state_changes(source: Source) -> tuple[Source, list[str]]:
     if source.has_updates:
         finding += "; each key is one row, and deleted rows are removed"
     return source, [finding]
+
+
+def shorten_topic(source: Source) -> Source:
+    """Return a source for `name_tables`, which takes `.public.orders` for a file extension."""
+    if not source.is_topic:
+        return source
+    parts = source.path.rpartition("/")[2].split(".")
+    name = parts[-1] if source.changes == "debezium" else "_".join(parts)
+    return source.model_copy(update={"path": name})
 
 
 def check_decimals(table: Table) -> Iterator[str]:
@@ -79,6 +90,13 @@ def group_by_key(text: str, main: Table, base: Path | str) -> tuple[str, list[st
 def follow_source_order(proposal: Proposal, *, has_time: bool) -> Proposal:
     """Let a view see each version from its change time, or break ties as its source does."""
     settings = proposal.settings
+    if has_time and _has_lost_versions(proposal.table):
+        warning = (
+            f"{proposal.table.source.title}: left out, because compaction may have removed old "
+            "versions, and their absence would reveal which keys changed later; use a topic that "
+            f"keeps them, or add a view with `time: {CHANGED_AT}` if no training row needs them"
+        )
+        return replace(proposal, features=(), warnings=(warning,))
     if proposal.table.source.has_updates:
         settings = {"time": CHANGED_AT} if has_time else {}
         features = tuple(one for one in proposal.features if one.column not in {CHANGED_AT, KEY})
@@ -86,6 +104,15 @@ def follow_source_order(proposal: Proposal, *, has_time: bool) -> Proposal:
     if "time" in settings and any(one.column for one in proposal.features):
         settings = settings | _find_sequence(proposal) | {"ties": "last"}
     return replace(proposal, settings=settings)
+
+
+def _has_lost_versions(table: Table) -> bool:
+    """Return whether a compacted topic has gaps. Those of transactions look the same."""
+    report = file.read_report() if isinstance(file := table.files[0], TopicFile) else {}
+    if REPLACED_AT not in dict(report.get("warnings", ())):
+        return False
+    version = TopicVersion.parse(report["version"])
+    return any(version.counts[one] < end for one, (_, end) in version.ranges.items())
 
 
 def _find_sequence(proposal: Proposal) -> dict[str, Any]:

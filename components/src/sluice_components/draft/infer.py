@@ -9,7 +9,12 @@ import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
 from sluice_topics.metadata import ALL_METADATA, CHANGED_AT, KEY, TIMESTAMP
 
-from sluice_components.draft.changes import check_decimals, group_by_key, state_changes
+from sluice_components.draft.changes import (
+    check_decimals,
+    group_by_key,
+    shorten_topic,
+    state_changes,
+)
 from sluice_components.draft.links import Table, is_id_name, name_tables
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
@@ -60,8 +65,8 @@ def infer_project(
         warnings = [warning for book in books for warning in check_error_cells(book)]
         warnings += [finding for _, findings in detected for finding in findings]
         warnings += [warning for table in tables for warning in check_decimals(table)]
-        read = {column.name for table in tables for column in table.profile.columns}
-        warnings += list_warnings((file for table in tables for file in table.files), read)
+        warnings += list_warnings(main.files, [column.name for column in main.profile.columns])
+        warnings += list_warnings(file for table in linked for file in table.files)
         if linked:
             goal = target or find_target(main.profile, None).name
             related = link_tables(main, linked, goal.strip(), base, now)
@@ -77,7 +82,7 @@ def infer_project(
 
 def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
     tables = list[Table]()
-    for name, source in zip(name_tables(sources), sources, strict=True):
+    for name, source in zip(name_tables(list(map(shorten_topic, sources))), sources, strict=True):
         files = open_files(base, source)
         profile = profile_table(files, source)
         if isinstance(source.location, dict):  # not a file, so there is no file format to state

@@ -13,6 +13,7 @@ from typing import Final
 
 from sluice_features.online import OnlineStore, StoreError, ViewStatus
 from sluice_features.online.keys import to_microseconds
+from sluice_features.online.shrinkage import check_recreated_topic
 from sluice_features.online.stream import Batch, StreamCopy, select_events
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.session import SqlSession
@@ -136,6 +137,8 @@ class TopicJob:
                 self._catch_up(copy)
             if self._stop.is_set():
                 raise InterruptedError
+            if not self._view.allow_shrink:
+                check_recreated_topic(self._store, copy.status)
             copy.publish(replace_source=self._replace_source)
         finally:
             with suppress(StoreError):  # a later fill removes the table

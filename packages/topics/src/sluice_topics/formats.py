@@ -119,7 +119,9 @@ class Decoder:
             return self._avro, value
         framed = header + value  # the header of Protobuf ends with the index of the message type
         size = _ID_BYTES.get(framed[:1])
-        if not size or len(framed) < size or (not self._registry and value.startswith(b"{")):
+        # Without a registry, JSON with a header is readable, and a first byte of 1 proves little.
+        is_plain = not self._registry and value.startswith(b"{" if header else b"\1")
+        if not size or len(framed) < size or is_plain:
             return self._json, value
         return self._find_format(framed[:size]), framed[size:]
 

@@ -7,8 +7,12 @@ from datetime import UTC, date
 from importlib import import_module
 from typing import Any, Final
 
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-from google.protobuf.message import DecodeError
+from google.protobuf import (  # type: ignore[import-untyped]  # no stubs
+    descriptor_pb2,
+    descriptor_pool,
+    message_factory,
+)
+from google.protobuf.message import DecodeError  # type: ignore[import-untyped]  # no stubs
 
 from sluice_topics.connect import to_decimal
 from sluice_topics.errors import TopicError
@@ -112,5 +116,6 @@ def _convert_message(message: Any) -> Any:
             return date(message.year, message.month, message.day)
         case "confluent.type.Decimal":
             return to_decimal(message.value, message.scale)
-    is_wrapper = message.DESCRIPTOR.file.name == "google/protobuf/wrappers.proto"
-    return message.value if is_wrapper else _to_fields(message)
+        case _:
+            is_wrapper = message.DESCRIPTOR.file.name == "google/protobuf/wrappers.proto"
+            return message.value if is_wrapper else _to_fields(message)

@@ -10,11 +10,12 @@ from sluice_components.ingest.views.history import add_rows, read_features
 from sluice_components.materialize.stage import fill_views
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
+from sluice_components.project.view_checks import check_views
 from sluice_components.project.views import View
 from sluice_features.online import ViewStatus, open_store
 from sluice_features.online.stream import Batch, StreamCopy, select_events
 from sluice_features.sql.duckdb_session import DuckDbSession
-from sluice_package.schema import ColumnType
+from sluice_package.schema import Column, ColumnType
 from support.features import oracle
 from support.features.online import fill_from_events, read_rows
 from support.features.ordered import write_ordered
@@ -108,3 +109,19 @@ def test_draft_orders_an_export_with_the_newest_row_first_by_its_id(tmp_path):
     draft = infer_project("shop", Source(path="orders.csv"), tmp_path, "y", others=others)
     (view,) = yaml.safe_load(draft.text)["views"]
     assert (view["sequence"], view["ties"]) == ("payment_id", "last")
+
+
+@pytest.mark.parametrize(
+    ("keys", "code"),
+    [
+        ({}, "MissingTimeColumn"),
+        ({"time": "created_at", "known_at": "created_at"}, "ConflictingFields"),
+    ],
+)
+def test_view_that_would_see_later_versions_is_refused(keys, code):
+    source = {"path": "kafka://broker.invalid/users", "changes": "upsert"}
+    view = View.model_validate(
+        {"name": "a", "source": source, "key": ["id"], "latest": ["n"]} | keys
+    )
+    columns = tuple(Column(name=name, type="integer") for name in ("id", "n"))
+    assert [one.code for one in check_views(columns, (view,), "at")] == [code]

@@ -100,6 +100,7 @@ class StreamCopy:
         self._is_erased, self._erased = Erasures(marks).build_filter(status), set[bytes]()
         found = read_waiting(backend, table, status)
         self._waiting = sorted((one[KNOWN], slot, key, one) for slot, (key, one) in found.items())
+        self._newest_future = self._waiting[-1][0] if self._waiting else 0
         self._free = [slot for slot in range(self.stream.slots) if slot not in found]
 
     @classmethod
@@ -165,6 +166,8 @@ class StreamCopy:
                 "written_at": max(batch.now, status.written_at + 1),  # no two statuses are equal
                 "snapshot": format_offsets(batch.offsets),
                 "events": status.events + batch.rows,
+                "future_events": len(self._waiting),
+                "newest_future": self._newest_future if self._waiting else None,
                 "erased_keys": max(status.erased_keys, len(self._erased)),
             }
         ).update_stream(
@@ -243,6 +246,7 @@ class StreamCopy:
                 visible.append((key, event))
                 continue
             slot = self._free.pop() if self._free else len(waiting)
+            self._newest_future = max(self._newest_future, event[KNOWN])
             heapq.heappush(waiting, (event[KNOWN], slot, key, event))
             change.values[SLOT % slot] = pack_waiting(key, event)
         if not waiting:
