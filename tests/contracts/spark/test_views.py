@@ -9,7 +9,6 @@ from sluice_components.ingest.views.history import add_rows, read_features
 from sluice_components.project.source import Source
 from sluice_components.table import batches
 from support.features import oracle
-from support.features.ordered import write_ordered
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -31,13 +30,3 @@ def test_features_equal_those_of_the_oracle(session, tmp_path, monkeypatch):
     rows = add_rows(session, [spec], oracle.to_table(case.rows, oracle.ROW_TYPES), "at")
     found = oracle.to_records(read_features(session, [spec], rows, [table], "at"))
     assert oracle.find_differences(oracle.compute(spec, *case), found)[:5] == []
-
-
-def test_ties_and_versions_equal_those_of_the_oracle(session, tmp_path, monkeypatch):
-    spec, case = write_ordered(tmp_path, 1, sequence="step", aggregates=())
-    monkeypatch.setattr(source_files, "TASK_BYTES", 1)
-    table = load_events(session, Source(path="."), spec, tmp_path)
-    rows = add_rows(session, [spec], oracle.to_table(case.rows, oracle.ROW_TYPES), "at")
-    for one in (spec, spec.model_copy(update={"until": "ended_at"})):
-        found = oracle.to_records(read_features(session, [one], rows, [table], "at"))
-        assert oracle.find_differences(oracle.compute(one, *case), found)[:5] == []

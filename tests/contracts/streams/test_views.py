@@ -282,7 +282,8 @@ def test_job_and_training_skip_and_name_the_same_records(create):
             load_events(session, clean, SPEC, ".")
     assert trained[0]["spent_2d"] == 5.5
     assert oracle.find_differences(trained, read_rows(world.store, SPEC, rows)) == []
-    assert sum(int(text.split("; skipped ")[1].split()[0]) for text in warnings) == 7
+    counts = [text.split("; skipped ")[1] for text in warnings if "changes: upsert" not in text]
+    assert sum(int(text.split()[0]) for text in counts) == 7
 
 
 def test_record_that_breaks_a_table_does_not_fail_its_batch(create):

@@ -49,6 +49,13 @@ def test_password_comes_from_a_file(tmp_path):
     [
         {"USERNAME": "me"},
         {"USERNAME": "me", "PASSWORD": "hunter2", "MECHANISM": "GSSAPI"},
+        {
+            "USERNAME": "me",
+            "PASSWORD": "hunter2",
+            "MECHANISM": "OAUTHBEARER",
+            "OAUTH_TOKEN_URL": "",
+        },
+        {"MECHANISM": "AWS_MSK_IAM"},
         {"PASSWORD_FILE": "/missing/password"},
         {"CA": "/etc/ca.pem"},
         {"KEY": "-----BEGIN hunter2"},

@@ -42,7 +42,7 @@ def explain_error(error: KafkaError, brokers: Brokers, topic: str = "") -> Topic
         message = f"{subject} does not exist. Check its name, or create it"
         return TopicError(message, code="UnknownTopic")
     if error.name() in {"_AUTHENTICATION", "SASL_AUTHENTICATION_FAILED"}:
-        other = "OAUTH_*" if "token" in detail else "MECHANISM"
+        other = "OAUTH_*, or the AWS credentials" if "token" in detail else "MECHANISM"
         return TopicError(
             f"Authentication to {where} failed ({detail}). "
             f"Check {PREFIX}USERNAME, {PREFIX}PASSWORD and {PREFIX}{other}",

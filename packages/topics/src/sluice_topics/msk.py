@@ -20,7 +20,8 @@ def build_token_callback(
     region = found[1] if found else environment.get("AWS_REGION")
     if not (brokers.uses_tls and region):
         raise TopicError(
-            "AWS_MSK_IAM needs a kafkas:// address, and AWS_REGION if the address has no region",
+            "SLUICE_KAFKA_MECHANISM=AWS_MSK_IAM needs a kafkas:// address, and AWS_REGION if the "
+            "address has no region",
             code="InvalidKafkaSetting",
         )
     try:
