@@ -98,11 +98,20 @@ def remove_unknown(
 def _find_risk(main: Table, time: ColumnProfile | None, proposal: Proposal, target: str) -> _Risk:
     table, link = proposal.table, proposal.link
     own = next((c for c in table.profile.columns if c.name == proposal.settings.get("time")), None)
+    if own and table.source.is_topic:  # a record is never overwritten
+        return _Risk("", lambda _: True)
     if time and own and not link.other.is_unique:
-        if not table.source.is_topic and _are_keys_new(main, time, proposal, own):
+        if _are_keys_new(main, time, proposal, own):
             reason = f"a {link.main.name} is usually too new to be in the online store"
             return _Risk(reason, lambda _: False)
         return _find_event_risk(proposal, own)
+    return _find_snapshot_risk(main, time, proposal, target)
+
+
+def _find_snapshot_risk(
+    main: Table, time: ColumnProfile | None, proposal: Proposal, target: str
+) -> _Risk:
+    table, link = proposal.table, proposal.link
     if link.main.rows >= _MANY_ROWS * link.main.distinct:
         return _Risk("", lambda _: True)
     if not link.other.is_unique:
@@ -131,8 +140,7 @@ def _explain_no_time(main: Table, time: ColumnProfile | None, table: Table) -> s
 def _find_event_risk(proposal: Proposal, time: ColumnProfile) -> _Risk:
     table, sample = proposal.table, Sample(proposal.table.profile)
     columns = {one.name: one for one in table.profile.columns}
-    if table.source.is_topic:  # a record is never overwritten
-        return _Risk("", lambda _: True)
+
     is_update = bool(UPDATE.search(time.name))
     has_ids = any(one.is_unique and is_own_id(table, one) for one in columns.values())
     if is_update and has_ids and not is_history_name(table.name):

@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_topics.metadata import TIMESTAMP
+from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.draft.links import Table
 from sluice_components.draft.sample import Sample
@@ -37,39 +37,37 @@ class RowTimes(NamedTuple):
 
 
 class Delay(NamedTuple):
-    """The `delay` of a view, and a finding for each of its causes."""
+    """The `delay` of a view, which may be empty, and a finding for each of its causes."""
 
     length: str
     reasons: list[str]
 
 
-def choose_delay(rows: RowTimes, table: Table, known: ColumnProfile) -> Delay | None:
+def choose_delay(rows: RowTimes, table: Table, known: ColumnProfile) -> Delay:
     """Return the delay after which an event has certainly happened, if its time is imprecise."""
     hours, reasons, here = 0, [], f"{table.source.title}: {known.name}"
     events, times = (
         Sample(one.profile).read(column).dropna() for one, column in ((table, known), rows)
     )
+    # A job would have to hold every delayed record of a topic in memory.
+    risk = "a row may see later events" if table.source.is_topic else ""
     period = next(
         (one for one in _PERIODS if _start_periods(events, one[0], table.source.timezone)), None
     )
     if period and not _start_periods(times, period[0], table.source.timezone):
         hours = round(period[2] * _DAY_HOURS)
-        reasons.append(
-            f"{here} shows only the {period[1]}, so `delay` hides each event until that is over; "
-            "remove it if the values are known from the start"
-        )
+        effect = risk or "`delay` hides each event until that is over"
+        reasons.append(f"{here} shows only the {period[1]}, so {effect}")
     if (has_zone := _has_zone(table, known)) != _has_zone(*rows):
         hours += _ZONE_HOURS
+        effect = risk or f"`delay` hides each event for {_ZONE_HOURS} hours"
         reasons.append(
             f"{here} has {'a' if has_zone else 'no'} time zone, unlike {rows.column.name} in "
-            f"{rows.table.source.title}, so `delay` hides each event for {_ZONE_HOURS} hours; to "
-            "avoid that, name the zone, as in --source timezone=UTC"
+            f"{rows.table.source.title}, so {effect}; to avoid that, name the zone, as in "
+            "--source timezone=UTC"
         )
-    return (
-        Delay(f"{hours}h" if hours % _DAY_HOURS else f"{hours // _DAY_HOURS}d", reasons)
-        if hours
-        else None
-    )
+    length = f"{hours}h" if hours % _DAY_HOURS else f"{hours // _DAY_HOURS}d"
+    return Delay(length if hours and not risk else "", reasons)
 
 
 def _start_periods(times: Any, frequency: str, timezone: str | None) -> bool:
@@ -84,7 +82,7 @@ def _start_periods(times: Any, frequency: str, timezone: str | None) -> bool:
 
 def _has_zone(table: Table, column: ColumnProfile) -> bool:
     cells = table.profile.sample[column.name]
-    if table.source.timezone or column.name == TIMESTAMP:  # Kafka uses UTC
+    if table.source.timezone or column.name in ALL_METADATA:  # Kafka uses UTC
         return True
     if pa.types.is_timestamp(cells.type):
         return cells.type.tz is not None

@@ -60,6 +60,7 @@ _MONTHS: Final = frozenset(
 )
 _WEEKDAYS: Final = frozenset({"mon", "tue", "wed", "thu", "fri", "sat", "sun"})
 _BETTER_THAN_CHANCE: Final = 0.05
+_DRAWN: Final = "holdout: 0.2, portable: true"
 _TWO: Final = 2
 
 
@@ -307,8 +308,8 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
         other = (
             f"# if the model will predict for these same groups: {{method: {drawn}, holdout: 0.2}}"
         )
-        return f"{why}\n{other}\nsplit: {{method: grouped, by: [{owner}], holdout: 0.2}}"
-    return f"split: {{method: {drawn}, holdout: 0.2}}"
+        return f"{why}\n{other}\nsplit: {{method: grouped, by: [{owner}], {_DRAWN}}}"
+    return f"split: {{method: {drawn}, {_DRAWN}}}"
 
 
 def _write_rules(goal: Goal, purpose: DraftedObjective, *, is_temporal: bool) -> Iterator[str]:

@@ -17,6 +17,7 @@ from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.availability import remove_unknown
+from sluice_components.draft.changes import follow_source_order
 from sluice_components.draft.columns import find_time
 from sluice_components.draft.delays import RowTimes
 from sluice_components.draft.links import Link, Table, find_link, iter_rows
@@ -152,7 +153,7 @@ def build_view(proposal: Proposal, features: Sequence[Feature]) -> dict[str, Any
     keys = {
         "name": proposal.table.name,
         "key": format_key(proposal.link),
-        **proposal.settings,
+        **{k: v for k, v in proposal.settings.items() if latest or k not in {"ties", "sequence"}},
         "latest": [feature.column for feature in latest],
         "rename": {one.column: one.name for one in latest if one.name != one.column},
         "max_age": proposal.max_age if latest else "",
@@ -211,11 +212,13 @@ def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
             other, (c for c in other.profile.columns if c.name != related.target)
         )
     proposal = propose_view(other, link, taken, turn.now, rows=rows)
-    proposal = remove_unknown(main, turn.time, proposal, turn.known, related.target)
+
     if turn.time is not None:
         proposal = allow_backfill(main, turn.time, proposal)
         warnings = (*proposal.warnings, *compare_times(main, turn.time, proposal))
         proposal = replace(proposal, warnings=warnings)
+    proposal = follow_source_order(proposal, has_time=rows is not None)
+    proposal = remove_unknown(main, turn.time, proposal, turn.known, related.target)
     if proposal.features:
         try:
             values = _compute_for_sample(main.profile, proposal, turn)

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from sluice_package.schema import ColumnType
+from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.draft.columns import find_date_flaw, find_flaw, is_other_time
 from sluice_components.draft.delays import RowTimes, choose_delay
@@ -99,13 +100,9 @@ def propose_view(
     ]
     settings = {key: column.name for key, column in times.items()}
     warnings = (*_iter_warnings(table, link, times), *twins)
-    delay = (
-        choose_delay(rows, table, [*times.values()][-1])
-        if rows and times and not link.other.is_unique
-        else None
-    )
-    if delay:
-        settings["delay"], warnings = delay.length, (*warnings, *delay.reasons)
+    if rows and times and (table.source.is_topic or not link.other.is_unique):
+        length, reasons = choose_delay(rows, table, [*times.values()][-1])
+        settings, warnings = settings | {"delay": length}, (*warnings, *reasons)
     if link.other.is_unique:
         features = [_copy(table, one, prefixed=one.name.lower() in taken) for one in columns]
         max_age = ""
@@ -149,7 +146,8 @@ def _list_usable_dates(
         return [
             one
             for one in filled
-            if not (is_change_name(one.name) or find_date_flaw(sample, one, now))
+            if one.name in ALL_METADATA
+            or not (is_change_name(one.name) or find_date_flaw(sample, one, now))
         ]
     own = [one for one in filled if not is_other_time(one)]
     nearly_whole = [

@@ -25,6 +25,8 @@ from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import find_versions
+from sluice_components.ingest.topic_keys import check_repeated_keys
+from sluice_components.ingest.views.findings import collect_view_warnings
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.privacy.screen import SUBJECT, Screen
@@ -119,7 +121,7 @@ def ingest_plain(
         if screen:
             screen.erased_rows = 0
         facts = Facts()
-        with require_unchanged(base, sources, content):
+        with require_unchanged(base, sources, content), collect_view_warnings() as of_views:
             summary = ingest(
                 main,
                 joined,
@@ -143,7 +145,8 @@ def ingest_plain(
             topics = [file for one in sources if one.is_topic for file in open_files(base, one)]
             read = {*summary.columns, *(name for join in joined for name in join.columns)}
             read.update(*(spec.types for spec in views.build_specs(columns)))
-            warnings = list_warnings(topics, read)
+            warnings = [*list_warnings(topics, read), *of_views]
+            warnings += check_repeated_keys(base, main, summary.columns)
             notes = {
                 "versions": find_versions(base, sources),
                 "warnings": warnings,

@@ -10,10 +10,11 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import pyarrow as pa
 from sluice_topics.address import Topic
+from sluice_topics.errors import TopicError
 from sluice_topics.settings import build_client_settings
 
 from sluice_components.materialize.topic_events import EventReader, Events, combine
@@ -25,7 +26,14 @@ from sluice_components.spark.stream import Stream
 
 TRIGGER_RECORDS: Final = 100_000
 _WAIT_SECONDS: Final = 0.5
-_COLUMNS: Final = ("key", "value", "partition", "offset", "unix_millis(timestamp) AS milliseconds")
+_COLUMNS: Final = (
+    "key",
+    "value",
+    "partition",
+    "offset",
+    "unix_millis(timestamp) AS milliseconds",
+    "headers",
+)
 _Piece = tuple[Events, Offsets]
 
 
@@ -73,6 +81,7 @@ class SparkFeed:
             self._stream.stop()
         self._pieces.clear()
         options = self._options | {
+            "includeHeaders": "true",
             "assign": json.dumps({self._topic.name: sorted(offsets)}),
             "startingOffsets": json.dumps({self._topic.name: offsets}),
         }
@@ -85,6 +94,11 @@ def build_options(topic: Topic, environment: Mapping[str, str]) -> dict[str, str
     found = {name: ours[name] for name in ("bootstrap.servers", "security.protocol")}
     found["isolation.level"] = "read_committed"  # by default, Spark also reads aborted records
     found["allow.auto.create.topics"] = "false"
+    if ours.get("sasl.mechanism") == "OAUTHBEARER":
+        raise TopicError(
+            "Spark cannot follow a topic with OAuth or AWS IAM. Follow it without `engine.spark`",
+            code="InvalidKafkaSetting",
+        )
     if mechanism := ours.get("sasl.mechanism"):
         module = "plain.PlainLoginModule" if mechanism == "PLAIN" else "scram.ScramLoginModule"
         user, password = (
@@ -112,7 +126,7 @@ def build_options(topic: Topic, environment: Mapping[str, str]) -> dict[str, str
 class _Message:
     """A row of Spark's source, with the methods of the Kafka client's messages."""
 
-    row: tuple[bytes | None, bytes | None, int, int, int]
+    row: tuple[bytes | None, bytes | None, int, int, int, list[dict[str, Any]] | None]
 
     def key(self) -> bytes | None:
         return self.row[0]
@@ -128,6 +142,9 @@ class _Message:
 
     def timestamp(self) -> tuple[int, int]:
         return 0, self.row[4]
+
+    def headers(self) -> list[tuple[str, bytes | None]]:
+        return [(one["key"], one["value"]) for one in self.row[5] or ()]
 
 
 def _decode(view: OnlineView, batches: Iterable[pa.RecordBatch]) -> list[_Piece]:

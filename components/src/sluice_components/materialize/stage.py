@@ -23,6 +23,7 @@ from sluice_components.errors import ComponentError, DataError
 from sluice_components.ingest.open_source import open_source, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.views.events import load_events
+from sluice_components.ingest.views.findings import collect_view_warnings
 from sluice_components.materialize.erased_keys import (
     ErasedKeys,
     ReadErasures,
@@ -51,11 +52,13 @@ class FillResult:
     view: OnlineView
     status: ViewStatus | None = None
     error: ComponentError | FeatureError | None = None
+    findings: tuple[str, ...] = ()
+    """The warnings that arose while the source was read."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """What the fill has left out, and the settings that need a change."""
-        return tuple(list_fill_warnings(self.view, self.status)) if self.status else ()
+        return (*list_fill_warnings(self.view, self.status), *self.findings) if self.status else ()
 
 
 def fill_view(
@@ -170,18 +173,19 @@ def fill_views(
     """Fill each distinct view. A view that fails does not keep the others from being filled."""
     for view in drop_repeats(views):
         try:
-            status = fill_view(
-                store,
-                view,
-                at,
-                replace_source=replace_source,
-                rebuild=rebuild,
-                read_erasures=read_erasures,
-            )
+            with collect_view_warnings() as findings:
+                status = fill_view(
+                    store,
+                    view,
+                    at,
+                    replace_source=replace_source,
+                    rebuild=rebuild,
+                    read_erasures=read_erasures,
+                )
         except (ComponentError, FeatureError) as error:
             yield FillResult(view=view, error=error)
         else:
-            yield FillResult(view=view, status=status)
+            yield FillResult(view=view, status=status, findings=tuple(findings))
 
 
 def require_success(results: Sequence[FillResult], others: Sequence[FeatureError] = ()) -> None:

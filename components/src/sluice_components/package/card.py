@@ -158,7 +158,7 @@ def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:
 
 def _views(project: Project) -> Iterator[str]:
     for view, spec in zip(project.views, project.view_specs, strict=True):
-        clock = view.known_at or view.time
+        clock = spec.known_at if spec.until else view.known_at or view.time
         known = f"as known by {format_code(clock)}" if clock else "regardless of time"
         yield (
             f"Feature view {format_code(view.name)}: {', '.join(map(format_code, view.names))} "

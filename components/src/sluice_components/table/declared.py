@@ -14,7 +14,7 @@ from uuid import UUID
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_topics.metadata import TIMESTAMP
+from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.table.arrow_types import build_decimal_type, to_text
 from sluice_components.table.times import FarTime, is_time
@@ -116,7 +116,7 @@ def to_input(column: pa.ChunkedArray, declared: str) -> pa.ChunkedArray:
 def read_input(column: pa.ChunkedArray, field: pa.Field, timezone: str | None) -> pa.ChunkedArray:
     """Apply `to_input`. If the source has a time zone, mark the times that are not local."""
     cells = to_input(column, find_declared(field))
-    is_instant = getattr(column.type, "tz", None) or field.name == TIMESTAMP
+    is_instant = getattr(column.type, "tz", None) or field.name in ALL_METADATA
     if timezone and is_instant and pa.types.is_timestamp(cells.type):
         return cells.cast(pa.timestamp(cells.type.unit, "UTC"))
     return cells

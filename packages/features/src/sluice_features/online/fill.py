@@ -79,7 +79,9 @@ def fill_store(
 
 def _count_future(session: SqlSession, spec: ViewSpec, table: str) -> dict[str, Any]:
     """Compare with the clock, because events also arrive between `as_of` and the end of a read."""
-    events = build_events(spec.model_copy(update={"id": None}), table).subquery("events")
+    events = build_events(spec.model_copy(update={"id": None, "delay": 0}), table).subquery(
+        "events"
+    )
     query = parse_select("SELECT COUNT(*) AS future_events, MAX(known) AS newest_future")
     query = query.from_(events).where(f"known > {read_clock() + CLOCK_TOLERANCE:d}")
     return dict(session.read(query).read_all().to_pylist()[0])

@@ -57,7 +57,7 @@ def write_project_file(file: Path, text: str) -> None:
 
 _TEXTS: Final = frozenset({"path", "query", "version", "repo", "avro_schema"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""
-_OF_ONE_TOPIC: Final = frozenset({"version", "offsets", "avro_schema", "since", "until"})
+_OF_ONE_TOPIC: Final = frozenset({"version", "offsets", "avro_schema", "since", "until", "changes"})
 _SYMBOLS: Final = frozenset({"separator", "decimal", "thousands", "dates", "sheet"})
 """Keys whose text, such as `,` or `%d.%m.%Y`, is not YAML once the shell has removed its quotes."""
 

@@ -100,7 +100,7 @@ class ColumnChange:
 def _list_readers(spec: ViewSpec, column: str) -> list[str]:
     """Return the features of a view whose values depend on a column of its source."""
     selectors = {key.column for key in spec.keys} | {one.column for one in spec.where}
-    if column in {spec.time, spec.known_at, spec.id, *selectors}:
+    if column in {spec.time, spec.known_at, spec.id, spec.sequence, *selectors}:
         return list(spec.features)
     return [one.name for one in spec.latest if one.column == column] + [
         one.name
