@@ -24,8 +24,8 @@ def test_a_candidate_with_wrong_features_is_rolled_back_and_the_monitor_names_th
         def read_shares():
             status = json.loads(laptop.run("monitor", NAME, "-o", "json").out)["status"] or {}
             found = {one["revision"]: one["wrong"] for one in status.get("skew", ()) if one["rows"]}
-            return len(found) == 2 and found
+            return len(found) == 2 and found[candidate] > 0 and found  # the status trails the gate
 
         shares = eventually(read_shares, within=60)
-        assert (shares[seen["stable"]], shares[candidate] > 0) == (0, True)
+        assert shares[seen["stable"]] == 0
         assert "wrong feature" in laptop.run("monitor", NAME).out

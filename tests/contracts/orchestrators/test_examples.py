@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(1200)]
 both = pytest.mark.parametrize("name", ["airflow", "prefect"])
 REASON = "the support team reports odd scores"
 IS_WAITING = re.compile(
-    r"deployed models:/loyal/2.*loyal: (Pending|Preparing|Progressing)", re.DOTALL
+    r"deployed models:/loyal/2.*loyal: (Pending|Preparing|Shadowing|Progressing)", re.DOTALL
 )
 
 
