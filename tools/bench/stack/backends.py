@@ -9,6 +9,7 @@ Writes build/bench/backends-BACKEND.json, and exits with 1 if a claim does not h
 """
 
 import argparse
+import gc
 import sys
 import tempfile
 import time
@@ -56,8 +57,10 @@ def restore(served: Served, stable: str) -> None:
 def send(served: Served, region: str) -> tuple[float, dict[str, str]]:
     """Return the p99 in milliseconds and the failures of a period of requests."""
     users = served.create_users(RATE, region)
+    gc.disable()  # a full collection in this process would count as the server's latency
     with users.running():
         time.sleep(SECONDS)
+    gc.enable()
     answers = users.take_answers()
     return round(
         1000 * float(np.quantile([one.seconds for one in answers], 0.99)), 1

@@ -118,7 +118,7 @@ def read_copies(target: Target, used: Inventory) -> Copies:
 
 
 def list_view_rows(used: Inventory, copies: Copies | None) -> list[ViewRow]:
-    """Return the views, starting with those that are in use but stale or missing."""
+    """Return the views, starting with those that are in use but not up to date."""
     stored, now = (copies.stored, copies.now) if copies else ({}, 0)
     needed = {view.spec.digest: view for view in drop_repeats(used.views)}
     rows = []
