@@ -149,3 +149,27 @@ def test_no_value_causes_another_error(value):
 
     with pytest.raises(InvalidInputError):  # no value is both a boolean and a time
         parser.parse({kind: [value] for kind in ColumnType})
+
+
+@pytest.mark.parametrize(
+    ("cell", "settings", "expected"),
+    [
+        ("14100512", {"dates": "%y%m%d%H"}, "2014-10-05 12:00:00"),
+        ("2011", {"dates": "%y%m%d"}, "2011-01-01 00:00:00"),
+        ("05.01.2024 12:00 CET", {"dates": "%d.%m.%Y %H:%M %Z"}, "2024-01-05 11:00:00"),
+        ("9999-12-31 23:59:59", {"timezone": "America/New_York"}, "9999-12-31 23:59:59"),
+        ("2024-01-05 12:00+5:30", {"timezone": "Asia/Tokyo"}, "2024-01-05 06:30:00"),
+    ],
+)
+def test_training_and_requests_apply_the_settings_alike(cell, settings, expected):
+    found = convert_column(
+        pa.chunked_array([[cell]]), ColumnType.TIMESTAMP, "", TableFormat(**settings)
+    )
+
+    assert list(map(str, found.values)) == [expected]
+    assert str(build_parser("timestamp", [cell], **settings)(cell)) == expected
+
+
+@pytest.mark.parametrize("value", [7, 7.0, "7", " 0007"])
+def test_a_code_of_fixed_width_regains_its_zeros(value):
+    assert build_parser("string", ["0007", "1234"])(value) == "0007"

@@ -60,7 +60,7 @@ class Shop:
             {
                 "customer_id": keys,
                 "age": self._dice.integers(18, 80, len(keys)),
-                "points": keys.map(returns.size()).fillna(0),
+                "tickets_created": keys.map(returns.size()).fillna(0),
                 "created_at": created,
                 "updated_at": keys.map(returns.max() + 5 * DAY).fillna(pd.Series(created)),
             }
@@ -123,6 +123,26 @@ class Shop:
         events = self._events(-HOUR).rename(columns={"at": "started_at"})
         return self._with(calls=events.assign(ended_at=self._events()["at"] + HOUR))
 
+    def events_that_are_reported_later(self):
+        return self._with(claims=self._events(-HOUR).assign(submitted=self._events()["at"]))
+
+    def days_that_start_at_local_midnight(self):
+        events = self._events(HOUR)
+        return self._with(
+            calls=events.assign(at=(events["at"] + 9 * HOUR).dt.floor("D") - 9 * HOUR)
+        )
+
+    def rows_with_their_end_first(self):
+        end = (self._orders.ordered_at + 7 * DAY).rename("discharged")
+        return {"orders": pd.concat([end, self._orders], axis=1), "calls": self._events()}
+
+    def one_cutoff_for_all_rows(self):
+        cutoff = START + 400 * DAY
+        earlier = self._angry[["customer_id", "ordered_at"]]
+        later = self._traced[["customer_id"]].assign(ordered_at=cutoff + DAY)
+        rows = self._orders.drop(columns="ordered_at").assign(scored_at=cutoff)
+        return {"orders": rows, "calls": pd.concat([earlier, later])}
+
     def events_without_a_time(self):
         return self._with(calls=self._events().drop(columns="at"))
 
@@ -139,7 +159,9 @@ class Shop:
         return self._with(customers=self._customers().drop(columns="created_at"))
 
     def snapshot_with_deleted_rows(self):
-        return self._with(customers=self._customers().query("points == 0")[["customer_id", "age"]])
+        return self._with(
+            customers=self._customers().query("tickets_created == 0")[["customer_id", "age"]]
+        )
 
     def events_updated_in_place(self):
         return self._with(payments=self._payments())

@@ -35,6 +35,9 @@ def build_message(value, key=b'{"schema": {}, "payload": {"id": 7}}'):
     ("value", "expected"),
     [
         (WRAPPED, ("upsert", ROW, 5)),
+        ({"op": "d", "source": {"ts_ms": 1000}, "ts_ms": 5000}, ("delete", {}, 1999)),
+        ({"op": "d", "source": {"ts_ms": 9001}, "ts_ms": 6}, ("delete", {}, 6)),
+        ({"op": "d", "source": {"ts_ms": 3, "commit_ts_ms": 5}, "ts_ms": 6}, ("delete", {}, 5)),
         (
             {"op": "r", "after": {"n": 1}, "source": {"ts_ms": 0}, "ts_ms": 6},
             ("insert", {"n": 1}, 6),

@@ -19,7 +19,7 @@ from sluice_components.draft.links import Table, is_own_id, read_keys
 from sluice_components.draft.names import (
     is_fixed_name,
     is_history_name,
-    is_state_name,
+    is_state,
     is_time_name,
 )
 from sluice_components.draft.sample import Sample
@@ -31,6 +31,10 @@ _MANY_ROWS: Final = 250
 """With this many rows per key, a row's own outcome explains at most 0.4% of a key's value."""
 _FILL_TIME: Final = pd.Timedelta(hours=1)
 """An entity that is younger than this may not have reached the online store."""
+_WRITTEN: Final = re.compile(
+    rf"{UPDATE.pattern}|pulled|measured|scored|checked|as_?of|snapshot", re.IGNORECASE
+)
+_NEARLY_ALL: Final = 0.95
 _SHOWN: Final = 5
 
 
@@ -104,6 +108,10 @@ def _find_risk(main: Table, time: ColumnProfile | None, proposal: Proposal, targ
         if _are_keys_new(main, time, proposal, own):
             reason = f"a {link.main.name} is usually too new to be in the online store"
             return _Risk(reason, lambda _: False)
+        if _are_events_purged(main, proposal, target):
+            return _Risk(
+                f"the events of a key seem to be deleted depending on {target}", lambda _: False
+            )
         return _find_event_risk(proposal, own)
     return _find_snapshot_risk(main, time, proposal, target)
 
@@ -121,10 +129,12 @@ def _find_snapshot_risk(
         )
     if _does_presence_tell(main, proposal, target):
         return _Risk(
-            f"whether it has a row for a key depends on {target}, which can leak it",
+            f"whether the table has a row for a key depends on {target}, which can leak it",
             lambda _: False,
         )
-    return _Risk("it has only current values, which can leak the outcome", is_fixed_name)
+    if time and any(_precedes_rows(main, time, proposal, one) for one in table.profile.columns):
+        return _Risk("", lambda _: True)
+    return _Risk("the table has only current values, which can leak the outcome", is_fixed_name)
 
 
 def _explain_no_time(main: Table, time: ColumnProfile | None, table: Table) -> str:
@@ -132,8 +142,10 @@ def _explain_no_time(main: Table, time: ColumnProfile | None, table: Table) -> s
     columns = lacking.profile.columns
     odd = (c.name for c in columns if is_time_name(c.name) and c.type is not ColumnType.TIMESTAMP)
     advice = "" if lacking.source.dates else next(odd, "")
-    return f"{'it' if time else main.source.title} has no column with the creation time" + (
-        advice and f" (if that is {advice}, state its format, as in --source dates=%y%m%d)"
+    return (
+        f"{'the table' if time else main.source.title} has no column with the creation time"
+        + ("" if time or advice else " (name one with --time)")
+        + (advice and f" (if that is {advice}, state its format, as in --source dates=%y%m%d)")
     )
 
 
@@ -149,26 +161,50 @@ def _find_event_risk(proposal: Proposal, time: ColumnProfile) -> _Risk:
         )
     if is_update or VERSION_START.search(time.name):
         return _Risk(
-            "a later version changes such flags",
+            "the flag of the current version shows whether a later one exists",
             lambda name: not re.search("current|latest|active", name, re.IGNORECASE),
         )
     if later := find_later_date(sample, columns[proposal.settings.get("known_at", time.name)]):
-        reason = f"its rows change after {time.name} (see {later}), which can leak the outcome"
+        reason = f"rows change after {time.name} (see {later}), which can leak the outcome"
         return _Risk(reason, lambda name: not name or is_fixed_name(name))
     return _Risk(
         "such values are often overwritten after the outcome",
-        lambda name: is_history_name(table.name) or not is_state_name(name),
+        lambda name: is_history_name(table.name) or not name or not is_state(columns[name]),
     )
 
 
 def _are_keys_new(main: Table, time: ColumnProfile, proposal: Proposal, own: ColumnProfile) -> bool:
     """Return whether most rows come just after the first event of their key."""
+    ages = _measure_ages(main, time, proposal, own)
+    return bool(ages[ages >= pd.Timedelta(0)].median() < _FILL_TIME)
+
+
+def _precedes_rows(
+    main: Table, time: ColumnProfile, proposal: Proposal, own: ColumnProfile
+) -> bool:
+    """Return whether a column shows that every value was last written before its rows."""
+    if own.type is not ColumnType.TIMESTAMP or own.missing or not _WRITTEN.search(own.name):
+        return False
+    return bool(_measure_ages(main, time, proposal, own).min() > _FILL_TIME)
+
+
+def _are_events_purged(main: Table, proposal: Proposal, target: str) -> bool:
+    """Return whether nearly all keys without any event have the rare outcome."""
+    goal = next((one for one in main.profile.columns if one.name == target), None)
+    if goal is None or goal.distinct != 2:  # noqa: PLR2004 - two classes
+        return False
+    truth, is_matched = Sample(main.profile).read(goal), proposal.link.is_matched
+    share = (truth[~is_matched].dropna() != truth.mode()[0]).mean()
+    return bool(share > _NEARLY_ALL and is_related(Sample(main.profile), goal, is_matched))
+
+
+def _measure_ages(main: Table, time: ColumnProfile, proposal: Proposal, own: ColumnProfile) -> Any:
+    """Return the time from the first event of each row's key to that row."""
     table, link = proposal.table, proposal.link
     keys = read_keys(table, table.profile.sample, link.other, link.type).to_pandas()
     first: Any = Sample(table.profile).read(own).groupby(keys).min()
     wanted = read_keys(main, main.profile.sample, link.main, link.type).to_pandas()
-    ages = Sample(main.profile).read(time) - first.reindex(wanted).to_numpy()
-    return bool(ages[ages >= pd.Timedelta(0)].median() < _FILL_TIME)
+    return Sample(main.profile).read(time) - first.reindex(wanted).to_numpy()
 
 
 def _does_presence_tell(main: Table, proposal: Proposal, target: str) -> bool:

@@ -113,8 +113,10 @@ def find_time(sample: Sample, target: str | None, now: datetime | None) -> Colum
 
 def _find_date_flaws(sample: Sample, target: str | None, now: datetime | None) -> dict[str, str]:
     return {
-        column.name: find_date_flaw(sample, column, now)
-        for column in sorted(sample.profile.columns, key=lambda one: is_change_name(one.name))
+        column.name: "" if column.is_row_time else find_date_flaw(sample, column, now)
+        for column in sorted(
+            sample.profile.columns, key=lambda one: (not one.is_row_time, is_change_name(one.name))
+        )
         if column.type is ColumnType.TIMESTAMP and column.name != target and not find_flaw(column)
     }
 
@@ -162,7 +164,7 @@ def find_flaw(column: ColumnProfile) -> str:
     """Return why a column is of no use in any role, or "" if it may be useful."""
     if column.flaw or column.missing == column.rows:
         return column.flaw or "empty"
-    if column.distinct <= 1:
+    if column.distinct <= 1 and not column.is_row_time:
         return "the same value in every row"
     if column.missing > _MOSTLY_MISSING * column.rows:
         return f"missing in {column.missing / column.rows:.0%} of the rows"

@@ -2,7 +2,7 @@
 
 from typing import Any, Final, NamedTuple
 
-import pandas as pd
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_topics.metadata import ALL_METADATA
@@ -14,19 +14,12 @@ from sluice_components.table.clocks import read_unix_times
 from sluice_components.table.profile import ColumnProfile
 from sluice_components.table.times import ZONE_PATTERN
 
+_HOUR, _DAY = 3600, 86_400
 _ZONE_HOURS: Final = 14
 """The largest offset of a time zone from UTC."""
-_DAY_HOURS: Final = 24
-_PERIODS: Final = (
-    ("Y", "year", 366),
-    ("Q", "quarter", 92),
-    ("M", "month", 31),
-    ("W-SUN", "week", 7),
-    ("W-SAT", "week", 7),
-    ("D", "day", 1),
-    ("h", "hour", 1 / 24),
-)
-"""The frequency in pandas, name and greatest number of days of each period, longest first."""
+_PERIODS: Final = ((365, 366), (89, 92), (28, 31), (7, 7), (1, 1))
+"""The least and the greatest number of days in a year, a quarter, a month, a week and a day."""
+_UNITS: Final = {"d": _DAY, "h": _HOUR, "m": 60, "s": 1}
 
 
 class RowTimes(NamedTuple):
@@ -45,39 +38,45 @@ class Delay(NamedTuple):
 
 def choose_delay(rows: RowTimes, table: Table, known: ColumnProfile) -> Delay:
     """Return the delay after which an event has certainly happened, if its time is imprecise."""
-    hours, reasons, here = 0, [], f"{table.source.title}: {known.name}"
-    events, times = (
-        Sample(one.profile).read(column).dropna() for one, column in ((table, known), rows)
-    )
+    reasons, here = [], f"{table.source.title}: {known.name}"
     # A job would have to hold every delayed record of a topic in memory.
     risk = "a row may see later events" if table.source.is_topic else ""
-    period = next(
-        (one for one in _PERIODS if _start_periods(events, one[0], table.source.timezone)), None
-    )
-    if period and not _start_periods(times, period[0], table.source.timezone):
-        hours = round(period[2] * _DAY_HOURS)
-        effect = risk or "`delay` hides each event until that is over"
-        reasons.append(f"{here} shows only the {period[1]}, so {effect}")
+    if seconds := _find_period(_read_seconds(table, known), _read_seconds(*rows)):
+        effect = risk or "`delay` hides each event until its period has ended"
+        reasons.append(f"{here} has a precision of only {_format_length(seconds)}, so {effect}")
     if (has_zone := _has_zone(table, known)) != _has_zone(*rows):
-        hours += _ZONE_HOURS
+        seconds += _ZONE_HOURS * _HOUR
+        there = f"{rows.column.name} in {rows.table.source.title}"
         effect = risk or f"`delay` hides each event for {_ZONE_HOURS} hours"
         reasons.append(
-            f"{here} has {'a' if has_zone else 'no'} time zone, unlike {rows.column.name} in "
-            f"{rows.table.source.title}, so {effect}; to avoid that, name the zone, as in "
-            "--source timezone=UTC"
+            f"{here} has {'an absolute time' if has_zone else 'no time zone'}, unlike {there}, so "
+            f"{effect}; pass the zone in which {(rows.column if has_zone else known).name} was "
+            "recorded with --source timezone=ZONE"
         )
-    length = f"{hours}h" if hours % _DAY_HOURS else f"{hours // _DAY_HOURS}d"
-    return Delay(length if hours and not risk else "", reasons)
+    return Delay(_format_length(seconds) if seconds and not risk else "", reasons)
 
 
-def _start_periods(times: Any, frequency: str, timezone: str | None) -> bool:
-    """Return whether every time is the start of a period, in UTC or in the time zone."""
-    local = times.dt.tz_localize("UTC").dt.tz_convert(timezone or "UTC").dt.tz_localize(None)
-    before = pd.Timedelta(microseconds=1)
-    return any(
-        (one.dt.to_period(frequency) != (one - before).dt.to_period(frequency)).all()
-        for one in (times, local)
-    )
+def _read_seconds(table: Table, column: ColumnProfile) -> Any:
+    times = Sample(table.profile).read(column).dropna()
+    return np.unique(times.to_numpy("datetime64[us]")).astype(np.int64) / 1e6
+
+
+def _find_period(events: Any, rows: Any) -> int:
+    """Return the seconds to which the events' times are rounded, unless the rows' times are too."""
+    if len(events) <= 1 or (events % 1).any():
+        return 0
+    gaps = np.diff(events).astype(np.int64)
+    period = step = int(np.gcd.reduce(gaps))
+    if step % _HOUR == 0:  # a clock change can shorten a period by an hour
+        fitting = (most * _DAY for least, most in _PERIODS if gaps.min() + _HOUR >= least * _DAY)
+        period = next(fitting, step)
+    since = rows - events[np.maximum(np.searchsorted(events, rows, "right") - 1, 0)]
+    is_inside = (since > 0) & (since < min(period, gaps.min()))
+    return period if is_inside.any() or (since % step).any() else 0
+
+
+def _format_length(seconds: int) -> str:
+    return next(f"{seconds // size}{unit}" for unit, size in _UNITS.items() if seconds % size == 0)
 
 
 def _has_zone(table: Table, column: ColumnProfile) -> bool:

@@ -21,6 +21,7 @@ from sluice_components.draft.names import is_id_name
 from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
+from sluice_components.draft.row_time import choose_row_time
 from sluice_components.draft.target import find_target
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -34,7 +35,7 @@ from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells
 
 
-def infer_project(
+def infer_project(  # noqa: PLR0913 - the options of `sluice init`
     name: str,
     source: Source,
     base: Path | str,
@@ -44,6 +45,7 @@ def infer_project(
     keep_classes: bool = False,
     objective: StatedObjective | None = None,
     known: Collection[str] = (),
+    time: str | None = None,
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -56,6 +58,7 @@ def infer_project(
         keep_classes: Whether a target with text such as Yes and No stays text instead of Boolean.
         objective: What the model is for, or None to infer it.
         known: The tables and columns that the user declares to be known at prediction time.
+        time: The column with the time of each row, or None to infer it.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
@@ -66,6 +69,8 @@ def infer_project(
         detected = [state_changes(one) for one in (source, *others)]
         main, *linked = tables = _profile_tables([one for one, _ in detected], base, target)
         require_known_names(main, linked, known)
+        timed = choose_row_time(main.profile, time, target, now, has_links=bool(linked))
+        main = replace(main, profile=timed)
         files = ((file, table.source) for table in tables for file in table.files)
         books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]

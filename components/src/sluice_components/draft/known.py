@@ -18,8 +18,10 @@ UPDATE: Final = re.compile(r"updat|modif|chang|edited", re.IGNORECASE)
 """Matches the names of columns with the time of a row's last change."""
 VERSION_START: Final = re.compile(r"(valid|effective)\W?_?(from|since|start)", re.IGNORECASE)
 _PLANNED: Final = re.compile(
-    r"expir|until|due|valid|requir|schedul|estimat|expect|plan", re.IGNORECASE
+    r"expir|until|due|valid|requir|schedul|estimat|expect|plan|matur|renew|promis", re.IGNORECASE
 )
+LOAD: Final = re.compile(r"load|sync|ingest|etl|extract|export", re.IGNORECASE)
+_LEAST_CHANGES: Final = 3
 _WRITE_TIME: Final = pd.Timedelta(minutes=1)
 _MOSTLY_THERE: Final = 0.95
 """Minimum fraction of values present. An often missing date may be set only after an event."""
@@ -51,10 +53,20 @@ def find_later_date(
     for column in among or sample.profile.columns:
         if column.type is ColumnType.TIMESTAMP and not re.search(BIRTH, column.name, re.IGNORECASE):
             passed = sample.read(column) - pd.to_datetime(sample.read(time))
-            is_export = column.distinct == 1 and not column.missing
-            if (passed > _WRITE_TIME).any() and not (is_export or _PLANNED.search(column.name)):
+            if (passed > _WRITE_TIME).sum() >= _LEAST_CHANGES and not (
+                is_export_time(sample, column, time) or _PLANNED.search(column.name)
+            ):
                 return column.name
     return ""
+
+
+def is_export_time(sample: Sample, column: ColumnProfile, time: ColumnProfile) -> bool:
+    """Return whether a column only shows when the table, or most of it, was copied."""
+    if not LOAD.search(column.name):
+        return column.distinct == 1 and not column.missing
+    return bool(
+        (pd.to_datetime(sample.read(time)) < sample.read(column).min()).mean() > _MOSTLY_SHARED
+    )
 
 
 def is_prose(sample: Sample, column: ColumnProfile) -> bool:

@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+from sluice_components.table.profile import ColumnProfile
+
 
 def _words(text: str) -> frozenset[str]:
     return frozenset(text.split())
@@ -25,15 +27,18 @@ _CHANGE: Final = _words(
     "updated update modified changed edited last latest closed resolved completed cancelled"
     " canceled deleted shipped delivered settled returned refunded"
 )
-_STATE: Final = _CHANGE | _words(
-    "status stage outcome result resolution current active final flag flagged disputed chargeback"
-    " fraud label blocked banned reversed escalated risk next"
+_OUTCOME: Final = _CHANGE | _words(
+    "status outcome resolution flagged disputed chargeback fraud blocked banned reversed escalated"
 )
+_STATE: Final = _words("state stage result current active final flag label risk next")
+"""These words name a state only if it has few values, unlike `active_users` or a US state."""
+_FEW_STATES: Final = 10
+_CREATION: Final = _words("signup created registered opened joined founded built")
+_QUALIFIERS: Final = _words("of home billing shipping item patient member device company main sub")
 _FIXED: Final = _words(
     "age birth birthday birthdate born dob sex gender country nationality region district city zip"
     " zipcode postcode latitude longitude lat lon language category brand manufacturer make model"
-    " color colour weight height width length area industry genre signup created registered opened"
-    " joined founded built"
+    " color colour weight height width length area industry genre"
 )
 _OWNERS: Final = _words("customer client user account product store shop merchant seller supplier")
 _FILLERS: Final = _ID | _words("name date year at on to from kg g cm mm m")
@@ -72,16 +77,23 @@ def is_change_name(name: str) -> bool:
     return _has_word(name, _CHANGE)
 
 
-def is_state_name(name: str) -> bool:
-    """Return whether a name suggests a value that is overwritten, such as a status."""
-    return _has_word(name, _STATE) and "marital" not in name.lower()
+def is_state(column: ColumnProfile) -> bool:
+    """Return whether a column looks like a value that is overwritten, such as a status."""
+    words = _OUTCOME | _STATE if column.distinct <= _FEW_STATES else _OUTCOME
+    return _has_word(column.name, words) and "marital" not in column.name.lower()
+
+
+def is_counter_name(name: str) -> bool:
+    """Return whether a name suggests a number that grows during the life of its row."""
+    return _has_word(name, _words("count cnt num n lifetime cumulative"))
 
 
 def is_fixed_name(name: str) -> bool:
     """Return whether a name suggests an attribute that no outcome changes, such as a birth date."""
-    subject = _find_subject(name)
-    is_fixed = subject in _FIXED or (subject in _OWNERS and is_id_name(name))
-    return is_fixed and not is_state_name(name)
+    words = set(split_words(name)) - _FILLERS - _QUALIFIERS
+    if words <= _OWNERS:
+        return bool(words) and is_id_name(name)
+    return words - _OWNERS <= _FIXED | _CREATION
 
 
 def is_history_name(name: str) -> bool:

@@ -61,6 +61,7 @@ _MONTHS: Final = frozenset(
 _WEEKDAYS: Final = frozenset({"mon", "tue", "wed", "thu", "fri", "sat", "sun"})
 _BETTER_THAN_CHANCE: Final = 0.05
 _DRAWN: Final = "holdout: 0.2, portable: true"
+_LEAST_TIMES: Final = 5
 _TWO: Final = 2
 
 
@@ -132,7 +133,7 @@ def draft_project(
     )
     # Trees learn season and hour from the time column. A linear model would extrapolate a trend.
     has_trees = prefers_trees(goal, has_text=Use.TEXT in inputs)
-    learns_time = inputs == {Use.TIME} or (Use.TIME in inputs and has_trees)
+    learns_time = inputs == {Use.TIME} or (_is_temporal(roles) and has_trees)
     sections = [
         f"# Created from {source.title}. See docs/guides/project-file.md for more settings.",
         f"name: {name}",
@@ -149,7 +150,7 @@ def draft_project(
             is_rare=purpose.detects or find_rare_class(purpose.rows) is not None,
         ),
         "# after the evaluation, the model is refitted on all rows\nrefit: true",
-        *_write_rules(goal, purpose, is_temporal=Use.TIME in inputs and not owner),
+        *_write_rules(goal, purpose, is_temporal=_is_temporal(roles)),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -293,9 +294,15 @@ def _write_features(
     yield "\n".join(lines)
 
 
+def _is_temporal(roles: Sequence[Role]) -> bool:
+    """Return whether the latest rows can be held out."""
+    times = sum(role.column.distinct for role in roles if role.use is Use.TIME)
+    return times >= _LEAST_TIMES and all(role.use is not Use.OWNER for role in roles)
+
+
 def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     names, drawn = _list_names(roles), "stratified" if goal.can_stratify else "random"
-    if names[Use.TIME] and not names[Use.OWNER]:
+    if _is_temporal(roles):
         return (
             "# the latest rows are held out, because the model will predict the future\n"
             "split: {method: temporal, holdout: 0.2}"
@@ -361,11 +368,7 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
             yield f"{what}: {', '.join(names[:_SHOWN])}{more}"
     for role in roles:
         if role.use is Use.TIME:
-            held = (
-                ""
-                if any(one.use is Use.OWNER for one in roles)
-                else "; the latest rows are held out"
-            )
+            held = "; the latest rows are held out" if _is_temporal(roles) else ""
             yield f"{role.column.name}: the time column{', and a feature' * learns_time}{held}"
         elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.PERSONAL, Use.NONE}:
             yield f"{role.column.name}: {_tell_use(role)}"

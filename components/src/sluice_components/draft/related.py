@@ -117,7 +117,7 @@ def link_tables(
         _require_other_columns(main, other)
     related = RelatedTables(main=main, target=target, unlinked=list(others))
     time = find_time(Sample(main.profile), target, now)
-    if time and is_change_name(time.name) and time.name not in known:
+    if time and is_change_name(time.name) and not time.is_row_time:
         time = None  # the outcome may have set it
     keys = main.profile.columns
     while keys and related.unlinked:

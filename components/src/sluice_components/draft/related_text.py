@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from sluice_package.schema import ColumnType
+
 from sluice_components.draft.columns import Role, Use
 from sluice_components.draft.related import RelatedTables, build_view, format_key
 from sluice_components.draft.views import Proposal
@@ -57,8 +59,15 @@ def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str
 
 def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
     """Yield how each table is used, or why it is not."""
+    dates = [r for r in roles if r.column.type is ColumnType.TIMESTAMP and not r.is_added]
+    for role in (role for role in dates if role.use is Use.TIME and len(dates) > 1):
+        yield (
+            f"other tables are read as of {role.column.name}; if the prediction is made at "
+            "another time, name its column with --time"
+        )
     for proposal in related.proposals:
-        link, time = proposal.link, proposal.settings.get("time")
+        link, settings = proposal.link, proposal.settings
+        time = settings.get("known_at", settings.get("time"))
         joined, viewed = related.divide(proposal, _list_used(roles))
         uses = [
             *([f"{format_count(len(joined), 'joined column')}"] if joined else []),

@@ -9,7 +9,7 @@ from sluice_package.schema import ColumnType
 from sluice_components.draft.columns import Role, Use
 from sluice_components.draft.giveaways import find_suspects
 from sluice_components.draft.known import UPDATE, find_later_date
-from sluice_components.draft.names import is_label_name, is_state_name
+from sluice_components.draft.names import is_counter_name, is_label_name, is_state
 from sluice_components.draft.sample import Sample
 from sluice_components.table.profile import ColumnProfile
 
@@ -30,7 +30,11 @@ def remove_overwritten(
         for r in roles
         if r.use in _FEATURES and not r.is_added and r.column.name not in known
     ]
-    suspects = {one.name for one in own if is_state_name(one.name)}
+    suspects = {
+        one.name
+        for one in own
+        if is_state(one) or (UPDATE.search(later) and is_counter_name(one.name))
+    }
     suspects.update(find_suspects(sample, target, own))
     reason = (
         f"probably set after the outcome, because rows are updated (see {later}); if it is known "

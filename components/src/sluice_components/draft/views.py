@@ -11,7 +11,13 @@ from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.draft.columns import find_date_flaw, find_flaw, is_other_time
 from sluice_components.draft.delays import RowTimes, choose_delay
-from sluice_components.draft.known import UPDATE, VERSION_START, find_later_date
+from sluice_components.draft.known import (
+    LOAD,
+    UPDATE,
+    VERSION_START,
+    find_later_date,
+    is_export_time,
+)
 from sluice_components.draft.links import Link, Table, is_own_id
 from sluice_components.draft.names import (
     is_change_name,
@@ -37,7 +43,8 @@ _MOSTLY_DISTINCT: Final = 0.9
 _FEW_MISSING: Final = 0.05
 """The share of events without a time up to which a date column is a first choice."""
 _ARRIVAL: Final = re.compile(r"arriv|ingest|load|known|receiv|record|insert|publish", re.IGNORECASE)
-_END: Final = frozenset({"end", "ended", "finish", "finished", "stop", "stopped"})
+_NEVER: Final = 2099
+"""From this year on, a date stands for an open end."""
 _LONG_CODE: Final = 10**7
 _CALENDAR: Final = frozenset({"year", "month", "day", "hour", "minute"})
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
@@ -90,9 +97,14 @@ def propose_view(
     distinct, twins = _separate_twins(table, link)
     taken = {name.lower() for name in taken}
     dates = [one for one in distinct if one.type is ColumnType.TIMESTAMP]
-    times = _choose_times(_list_usable_dates(sample, link, dates, now)) if rows else {}
-    if times and "known_at" not in times and not link.other.is_unique:
-        times |= _find_end(sample, times["time"], dates)
+    usable = _list_usable_dates(sample, link, dates, now) if rows else []
+    times = {}
+    if usable:
+        times["time"] = min(
+            usable, key=lambda one: (is_change_name(one.name), bool(_ARRIVAL.search(one.name)))
+        )
+        if not link.other.is_unique:
+            times |= _find_arrival(sample, times["time"], dates)
     columns = [
         column
         for column in distinct
@@ -161,25 +173,22 @@ def _list_usable_dates(
     return sound or nearly_whole or own[:1]
 
 
-def _choose_times(dates: Sequence[ColumnProfile]) -> dict[str, ColumnProfile]:
-    ordered = sorted(
-        dates, key=lambda one: (is_change_name(one.name), bool(_ARRIVAL.search(one.name)))
-    )
-    arrivals = [column for column in ordered[1:] if _ARRIVAL.search(column.name)]
-    return dict(zip(("time", "known_at"), (*ordered[:1], *arrivals), strict=False))
-
-
-def _find_end(
+def _find_arrival(
     sample: Sample, time: ColumnProfile, dates: Sequence[ColumnProfile]
 ) -> dict[str, ColumnProfile]:
-    """Return `known_at` for events with a duration, whose values are complete only at their end."""
-    ends = [
-        one for one in dates if _END & {*split_words(one.name)} and not (one.missing or one.odd)
+    """Return `known_at`: the last time that nearly every event has, unless updates rewrite it."""
+    updates = [one for one in dates if UPDATE.search(one.name) or "last" in split_words(one.name)]
+    is_updated = bool(updates and find_later_date(sample, time, updates))
+    later = [
+        one
+        for one in dates
+        if one is not time and one not in updates and not (is_updated and LOAD.search(one.name))
+        if one.missing + sum(count for _, count in one.odd) <= _FEW_MISSING * one.rows
+        if not is_export_time(sample, one, time) and sample.read(one).max().year < _NEVER
+        if _ARRIVAL.search(one.name)
+        or (not VERSION_START.search(time.name) and find_later_date(sample, time, [one]))
     ]
-    is_period = (
-        ends and not VERSION_START.search(time.name) and find_later_date(sample, time, ends[:1])
-    )
-    return {"known_at": ends[0]} if is_period else {}
+    return {"known_at": max(later, key=lambda one: sample.read(one).mean())} if later else {}
 
 
 def _iter_warnings(table: Table, link: Link, times: dict[str, ColumnProfile]) -> Iterator[str]:

@@ -38,6 +38,10 @@ class CellRestorer:
         if self._type is not ColumnType.STRING or not has_text(cells.type):
             return clean_text(cells, missing)
         texts = to_text(clean_text(cells, missing))
+        if spelling.width:
+            texts = pc.if_else(
+                pc.ascii_is_decimal(texts), pc.utf8_lpad(texts, spelling.width, "0"), texts
+            )
         if word := self._categories.read(None):
             texts = texts.fill_null(word)
         return self.match(texts)

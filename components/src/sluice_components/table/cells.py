@@ -226,6 +226,10 @@ def _read_moments(text: pa.ChunkedArray, dates: str | None, last_year: int | Non
     # pandas would parse the words `now` and `today` as the current time.
     texts = texts.where(texts.str.contains(r"[0-9]", na=False))
     moments = _parse(texts, "ISO8601")
+    if dates and "%" in dates:  # `%y%m%d%H` reads 14100512, which is also a day in the year 1410
+        stated = _parse(texts[moments.notna()], dates).dropna()
+        other = stated[stated != moments[stated.index]]
+        moments[other.index[other.dt.strftime(dates) == texts[other.index]]] = None
     for pattern in _patterns(dates):
         left = moments.isna() & texts.notna()
         if not left.any():

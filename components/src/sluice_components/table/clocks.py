@@ -56,4 +56,7 @@ def to_utc(local: pa.ChunkedArray, timezone: str) -> pa.ChunkedArray:
     early, late = (find_offsets(days + np.timedelta64(at, "s")) for at in (0, 86_399))
     offsets, has_change = early[places], (early != late)[places]
     offsets[has_change] = find_offsets(times[has_change])
-    return drop_far_times(pc.subtract(local, pa.array(offsets, pa.duration("us"))))
+    # 9999-12-31 often stands for an open end, and must not become invalid.
+    return pc.coalesce(
+        drop_far_times(pc.subtract(local, pa.array(offsets, pa.duration("us")))), local
+    )

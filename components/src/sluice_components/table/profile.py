@@ -109,6 +109,8 @@ class ColumnProfile:
     """Why some or all cells cannot be read, if so. They then count as missing."""
     is_category: bool = False
     """Whether the source declares the column as categorical, whatever the type of its values."""
+    is_row_time: bool = False
+    """Whether the column has been chosen as the time of each row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -51,6 +51,8 @@ def _observe_codes(cells: pa.ChunkedArray) -> Iterator[str]:
     numbers = cells.filter(pc.equal(pc.ascii_trim(cells, "+-.0123456789"), "")).unique()
     if pc.any(pc.match_substring_regex(numbers, _PADDED)).as_py():
         yield "padded"
+    if pc.any(pc.starts_with(cells, "[")).as_py():
+        yield "lists"
     lengths = pc.binary_length(numbers.filter(pc.ascii_is_decimal(numbers))).unique()
     yield from (f"width={one}" for one in lengths.to_pylist())
 
@@ -107,7 +109,7 @@ def _describe(written: TableFormat, facts: Collection[str]) -> dict[str, Any]:
         "symbols": find("symbol"),
         "sentinels": _list_sentinels(written) if "text" in facts else [],
         "width": int(widths[0]) if len(widths) == 1 else 0,
-        **{flag: flag in facts for flag in ("booleans", "padded", OMITTED)},
+        **{flag: flag in facts for flag in ("booleans", "lists", "padded", OMITTED)},
     }
 
 

@@ -7,7 +7,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-ZONE_PATTERN: Final = r"[ T][0-9:.,]+ ?(?:Z|UTC|GMT|[-+][0-9]{2}(?::?[0-9]{2})?)$"
+ZONE_PATTERN: Final = r"[ T][0-9:.,]+ ?(?:Z|UTC|GMT|[-+][0-9]{1,2}(?::?[0-9]{2})?)$"
 """Matches the text of a timestamp that has a time zone."""
 _FIRST, _END = -62_135_596_800, 253_402_300_800
 """The starts of the years 1 and 10000, in seconds since 1970."""

@@ -13,6 +13,8 @@ from sluice_topics.metadata import LAST_MILLISECOND, format_key, read_header, re
 ChangeFormat: TypeAlias = Literal["append", "upsert", "debezium"]
 UNCHANGED: Final = "__debezium_unavailable_value"
 """Stands for a large (TOAST) value that an update has not changed, and PostgreSQL has left out."""
+_BINARY_KEY_BYTES: Final = (4, 8, 16)
+"""An integer or a UUID can start with a zero byte, like a key with a schema ID."""
 _RAW: Final = UNCHANGED.encode()
 _PLACEHOLDERS: Final = (UNCHANGED, _RAW, base64.b64encode(_RAW).decode(), [UNCHANGED], list(_RAW))
 _NOT_A_CHANGE: Final = BadRecord(
@@ -79,7 +81,10 @@ def read_change(message: Any, decoder: Decoder, kind: ChangeFormat) -> Change | 
     change = read_value(message, decoder, kind)
     if isinstance(change, BadRecord):
         return change
-    key = _read_key(message, decoder) if kind == "debezium" else format_key(message.key())
+    raw = message.key() or b""
+    has_schema = raw.startswith((b'{"schema"', b"\0")) and len(raw) not in _BINARY_KEY_BYTES
+    is_decoded = kind == "debezium" or (kind == "upsert" and has_schema)
+    key = _read_key(message, decoder) if is_decoded else format_key(message.key())
     if key is None and change.operation in {Operation.UPSERT, Operation.DELETE}:
         return _NO_KEY
     return change._replace(key=key, at=change.at or read_timestamp(message) or 0)
@@ -89,12 +94,15 @@ def read_value(message: Any, decoder: Decoder, kind: ChangeFormat) -> Change | B
     """Return the part of `read_change` that follows from the value alone."""
     if (value := message.value()) is not None or kind == "append":
         fields = decoder.decode(value, read_header(message, VALUE_SCHEMA), connect_types=True)
+        if isinstance(fields, dict) and detect_format(fields) is None and value[:1] != b"{":
+            # A stream cannot recognize such a record, and the model must get the same values.
+            fields = decoder.decode(value, read_header(message, VALUE_SCHEMA))
         if isinstance(fields, BadRecord):
             return fields
         value = unwrap(fields)
     if value is None and kind != "append":
         return Change(Operation.DELETE, {})
-    if not isinstance(value, dict):
+    if not isinstance(value, dict) or "iodebeziumop" in value:  # the CloudEvents envelope
         return _NOT_A_CHANGE
     if kind == "debezium":
         return _read_envelope(value) if is_envelope(value) else _read_flattened(value)
@@ -107,7 +115,7 @@ def _read_envelope(value: dict[str, Any]) -> Change | BadRecord:
         value[name] if isinstance(value.get(name), dict) else {}
         for name in ("source", "before", "after")
     )
-    at = _choose_time(source.get("ts_ms"), value.get("ts_ms"))
+    at = _find_commit_time(source.get("commit_ts_ms") or source.get("ts_ms"), value.get("ts_ms"))
     if operation not in WRITES:
         return Change(operation, {}, at)
     row = {name: _read_cell(cell, before.get(name)) for name, cell in after.items()}
@@ -119,7 +127,7 @@ def _read_flattened(value: dict[str, Any]) -> Change:
     is_deleted = value.get("__deleted") in ("true", True)
     operation = _OPERATIONS.get("d" if is_deleted else str(value.get("__op")), Operation.UPSERT)
     row = {name: _read_cell(cell) for name, cell in value.items() if not name.startswith("__")}
-    at = _choose_time(value.get("__source_ts_ms"), value.get("__ts_ms"))
+    at = _find_commit_time(value.get("__source_ts_ms"), value.get("__ts_ms"))
     return Change(operation, row if operation in WRITES else {}, at)
 
 
@@ -129,6 +137,13 @@ def _read_cell(cell: Any, before: Any = None) -> Any:
     if cell in _PLACEHOLDERS:
         return _read_cell(before) if before else UNCHANGED
     return cell
+
+
+def _find_commit_time(changed: Any, captured: Any) -> int:
+    """MySQL and MariaDB round down to seconds, and some Oracle snapshots are hours ahead."""
+    time = _choose_time(changed, captured)
+    latest = time + 999 if time and time % 1000 == 0 and _choose_time(captured) else time
+    return min(latest, _choose_time(captured, latest))
 
 
 def _choose_time(*times: Any) -> int:

@@ -1,5 +1,6 @@
 """Looks up topics and offsets, and converts the client's errors. It reads no records."""
 
+import os
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
@@ -62,6 +63,8 @@ def explain_error(error: KafkaError, brokers: Brokers, topic: str = "") -> Topic
         return TopicError(message, code="InvalidKafkaSetting")
     if error.name() == "_ALL_BROKERS_DOWN":  # its text counts brokers, sometimes as "0/2"
         detail = "no broker accepted the connection"
+    if os.environ.get(f"{PREFIX}OAUTH_TOKEN_URL"):  # the client retries it without an error
+        detail += f", or {PREFIX}OAUTH_TOKEN_URL does not respond"
     return TopicError(
         f"{where} is unavailable ({detail}). Check that the broker is running at this address, "
         f"and whether it requires TLS (kafkas://) or {PREFIX}USERNAME",

@@ -80,6 +80,10 @@ def _convert(value: Any, schema: Mapping[str, Any], named: Mapping[str, Any]) ->
     name = schema.get("connect.name") or schema.get("name") or schema.get("title")
     if name in _NANOSECONDS and type(value) is int:
         return _to_time(value, str(name))
+    if name == f"{_DEBEZIUM}ZonedTimestamp" and value in ("infinity", "-infinity"):
+        value = None
+    elif name == f"{_DEBEZIUM}IsoDate":
+        value = value.removesuffix("Z")
     if name == f"{_CONNECT}Decimal" and isinstance(value, str | bytes):
         parameters = schema.get("parameters") or schema["connect.parameters"]
         return to_decimal(value, int(parameters["scale"]))
@@ -97,6 +101,8 @@ def _convert(value: Any, schema: Mapping[str, Any], named: Mapping[str, Any]) ->
 
 
 def _to_time(ticks: int, name: str) -> Any:
+    if abs(ticks) >= 2**63 - 1:
+        return None
     try:
         moment = _EPOCH + timedelta(microseconds=ticks * _NANOSECONDS[name] // 1000)
     except OverflowError:  # PostgreSQL's `infinity`

@@ -34,4 +34,10 @@ def build_token_callback(
         token, expiry_milliseconds = signer.generate_auth_token(region)
         return token, expiry_milliseconds / 1000
 
+    try:
+        sign("")  # the Kafka client would report only a timeout
+    except Exception as error:  # noqa: BLE001 - botocore's errors, which need not be installed
+        raise TopicError(
+            f"AWS_MSK_IAM cannot sign a token: {error}", code="KafkaAuthentication"
+        ) from None
     return sign

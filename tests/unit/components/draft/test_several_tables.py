@@ -208,8 +208,8 @@ def test_names_that_differ_only_in_case_give_a_valid_project(tmp_path):
 @pytest.mark.parametrize(
     ("times", "finding"),
     [
-        (PAYMENTS.paid_at.dt.date, "paid_at shows only the day"),
-        (PAYMENTS.paid_at.dt.tz_localize("UTC"), "paid_at has a time zone, unlike ordered_at"),
+        (PAYMENTS.paid_at.dt.date, "paid_at has a precision of only 1d"),
+        (PAYMENTS.paid_at.dt.tz_localize("UTC"), "paid_at has an absolute time, unlike ordered_at"),
         (PAYMENTS.paid_at + timedelta(days=366), "paid_at is from 2025-01-"),
     ],
 )

@@ -155,7 +155,11 @@ def get(
         str, typer.Option(help="read only the view with this name", autocompletion=_complete_view)
     ] = "",
     at: Annotated[
-        str | None, typer.Option(metavar="TIME", help="the time of the request; defaults to now")
+        str | None,
+        typer.Option(
+            metavar="TIME",
+            help="the time of the request, in UTC unless it has a zone; defaults to now",
+        ),
     ] = None,
     store: StoreOption = "",
     output: OutputOption = Output.TEXT,

@@ -22,7 +22,7 @@ from sluice_cli.options import (
 )
 
 
-def init(
+def init(  # noqa: PLR0913, PLR0917 - one for each option
     name: Annotated[
         str | None,
         typer.Argument(help="name of the model; optional with --ci for an existing project"),
@@ -65,6 +65,15 @@ def init(
             show_default="inferred from the table",
         ),
     ] = None,
+    time: Annotated[
+        str | None,
+        typer.Option(
+            "--time",
+            metavar="COLUMN",
+            help="column with the time at which each row would have been predicted",
+            show_default="inferred from the table",
+        ),
+    ] = None,
     known: Annotated[
         list[str] | None,
         typer.Option(
@@ -92,8 +101,10 @@ def init(
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
         )
-    if known and not tables:
-        raise typer.BadParameter("--assume-known requires a table; specify it with --from")
+    if (known or time) and not tables:
+        raise typer.BadParameter(
+            "--time and --assume-known require a table; specify it with --from"
+        )
     from sluice.services.ci.workflow import plan_workflow, read_project_name
 
     from sluice_cli.output import print_text
@@ -105,7 +116,13 @@ def init(
     workflow = plan_workflow(ci, name, file) if ci else None  # fails before anything is written
     if tables:
         _write_draft(
-            name, file, _parse_source(tables, query, source), target, tables[1:], known=known or []
+            name,
+            file,
+            _parse_source(tables, query, source),
+            target,
+            tables[1:],
+            known=known or [],
+            time=time,
         )
     elif not has_project:
         _write_template(name, file)
@@ -130,13 +147,20 @@ def _write_draft(
     others: list[str],
     *,
     known: list[str],
+    time: str | None,
 ) -> None:
     from sluice.services.project import write_draft
 
     from sluice_cli.output import console
 
-    for finding in write_draft(name, file, source, target, others, known=known):
+    for finding in (
+        findings := write_draft(name, file, source, target, others, known=known, time=time)
+    ):
         console.print(finding, markup=False, soft_wrap=True)
+    if any(" --" in finding for finding in findings):
+        console.print(
+            f"to use other options, delete {file} and run `sluice init` again", markup=False
+        )
     console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
 
 

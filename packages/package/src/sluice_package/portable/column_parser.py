@@ -16,7 +16,6 @@ from numpy.typing import NDArray
 
 from .problems import RequestProblem, format_names, format_row, format_value
 from .spelling import Categories, Spelling
-from .time_text import UNIX_UNITS
 from .times import parse_time
 
 Array: TypeAlias = NDArray[Any]
@@ -26,6 +25,10 @@ NUMBERS: Types = frozenset({int, float, type(None)})
 TEXTS: Types = frozenset({str, type(None)})
 MAX_FLOAT = float(np.finfo(np.float64).max)
 BOOLEANS: Types = frozenset({bool, int, float, type(None)})
+
+
+_ORDERS = (None, "day-first", "month-first")
+"""The values of `dates` that leave the meaning of ISO 8601 unchanged."""
 
 
 class InvalidValueError(Exception):
@@ -76,7 +79,7 @@ def parser_for(
     parse = partial(_PARSERS[column.type], column)
     if spelling is None:
         return parse
-    is_local = column.type == "timestamp" and (spelling.timezone or spelling.dates in UNIX_UNITS)
+    is_local = column.type == "timestamp" and (spelling.timezone or spelling.dates not in _ORDERS)
     # A marker such as 9999-12-31 is a valid time, so it must be recognized first.
     is_marked = column.type == "timestamp" and any(one[:1].isdigit() for one in spelling.missing)
     may_be_plain = not (is_local or is_marked or spelling.sentinels)

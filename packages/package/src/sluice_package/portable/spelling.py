@@ -3,12 +3,14 @@
 Invariant: a cell that training has read gives the same value here, as text or as pandas parses it.
 """
 
+import json
 import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields
+from datetime import date
 from typing import Any
 
 from .number_text import parse_number
@@ -36,6 +38,8 @@ class Spelling:
     """The numbers that meant a missing value, such as -999."""
     booleans: bool = False
     """Whether a numeric column held true and false."""
+    lists: bool = False
+    """Whether a string column held JSON arrays."""
     padded: bool = False
     """Whether the column had zeros that a number would lose, as in `007` or `1.50`."""
     width: int = 0
@@ -61,8 +65,9 @@ class Spelling:
             if value != value or value in self.sentinels:  # noqa: PLR0124 - true for NaN
                 return None
             found = self._read_number(value, kind)
-        else:
-            found = None
+        else:  # training reads a list as its JSON text
+            is_list = type(value) is list and kind == "string" and self.lists
+            found = json.dumps(value, ensure_ascii=False, default=str) if is_list else None
         return value if found is None else found
 
     def read_all(self, values: Sequence[Any], kind: str) -> list[Any]:
@@ -72,7 +77,7 @@ class Spelling:
 
     def _read_text(self, text: str, kind: str) -> Any:
         if kind == "string":
-            return text
+            return text.zfill(self.width) if text.isdecimal() else text
         if kind == "boolean":
             word = text[0] if _FLOAT_FLAG.fullmatch(text) else text.lower()
             return word in self.true or (False if word in self.false else None)
@@ -83,7 +88,10 @@ class Spelling:
         return None if kind == "integer" and has_lost_digits(number) else number
 
     def _read_number(self, number: float, kind: str) -> Any:
-        if kind == "timestamp" or (kind == "string" and not has_lost_digits(number)):
+        is_time = kind == "timestamp" and (
+            number % 1 == 0 or abs(number) > date.max.year
+        )  # 2012.10
+        if is_time or (kind == "string" and not has_lost_digits(number)):
             return self._read_text(_format_number(number).zfill(self.width), kind)
         return None
 

@@ -1,8 +1,9 @@
 """Parses one time in any format that training reads: ISO 8601, local formats and Unix time."""
 
 import re
-from datetime import UTC, datetime, timedelta
-from zoneinfo import ZoneInfo
+from datetime import UTC, datetime, timedelta, tzinfo
+from functools import cache
+from zoneinfo import ZoneInfo, available_timezones
 
 from .number_text import MAX_LENGTH, PLAIN
 from .times import has_zone, parse_time
@@ -21,6 +22,7 @@ LAST_SURE_YEAR = 2029
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _CLOCK = re.compile(r"[0-9]+([:.])[0-9]+(\1[0-9]+)?(\.[0-9]+)?(\s+[AaPp][Mm])?")
 _ORDERS = {"day-first": "%d %m", "month-first": "%m %d"}
+_list_zones = cache(available_timezones)
 _SHORT_NAME, _FULL_YEAR = 3, 4
 
 
@@ -41,9 +43,13 @@ def parse_written_time(
             found = _parse_calendar(text, None, last_year)
         if found and found.tzinfo is None:
             found = found.replace(tzinfo=ZoneInfo(timezone) if timezone else UTC)
-        return found and found.astimezone(UTC)
+
     except (ValueError, OverflowError):
         return None
+    try:
+        return found and found.astimezone(UTC)
+    except OverflowError:  # such as the end of the year 9999
+        return found and found.replace(tzinfo=UTC)
 
 
 def find_unix_unit(number: float) -> int | None:
@@ -63,26 +69,38 @@ def _parse_unix(text: str, unit: int | None) -> datetime | None:
 
 
 def _parse_calendar(text: str, dates: str | None, last_year: int | None) -> datetime | None:
-    pattern, is_utc = dates if "%" in (dates or "") else None, 0
-    if pattern is None:
-        text, is_utc = re.subn(NAMED_UTC, r"\1", text)
-    if isinstance(found := parse_time(text).item(), datetime):
-        return found.replace(tzinfo=UTC) if is_utc or has_zone(text) else found
-    if pattern is None:
+    if dates and "%" in dates:
+        found = _parse_pattern(text, dates, last_year)
+        # strptime is lenient, so only an exact match takes precedence over ISO 8601.
+        return found if found and found.strftime(dates) == text else _parse_iso(text) or found
+    text, is_utc = re.subn(NAMED_UTC, r"\1", text)
+    if (found := _parse_iso(text)) is None:
         text = re.sub(DATE_PARTS, r"\1 \2 \3 ", text).strip()
-        pattern = _choose_pattern(text, dates)
+        found = _parse_pattern(text, _choose_pattern(text, dates), last_year)
+    return found.replace(tzinfo=UTC) if found and is_utc else found
+
+
+def _parse_iso(text: str) -> datetime | None:
+    if not isinstance(found := parse_time(text).item(), datetime):
+        return None
+    return found.replace(tzinfo=UTC) if has_zone(text) else found
+
+
+def _parse_pattern(text: str, pattern: str, last_year: int | None) -> datetime | None:
+    zone: tzinfo | None = UTC if has_zone_in_pattern(pattern) else None
+    if "%Z" in pattern and (name := next(filter(_list_zones().__contains__, text.split()), None)):
+        zone, pattern = ZoneInfo(name), pattern.replace("%Z", name)  # strptime knows only UTC
     if "%f" in pattern:  # pandas also reads nanoseconds
         text = re.sub(r"([.,][0-9]{6})[0-9]+", r"\1", text)
     try:
-        found = datetime.strptime(text, pattern)  # noqa: DTZ007 - the caller adds the zone
-    except ValueError:
+        found = datetime.strptime(text, pattern)  # noqa: DTZ007 - the zone is added below
+    except (ValueError, re.error):
         return None
     if "%y" in pattern and last_year is not None:
         found = found.replace(year=found.year + (last_year - found.year) // 100 * 100)
     elif "%y" in pattern and found.year > LAST_SURE_YEAR:
         return None
-    is_utc = is_utc or (found.tzinfo is None and has_zone_in_pattern(pattern))
-    return found.replace(tzinfo=UTC) if is_utc else found
+    return found.replace(tzinfo=found.tzinfo or zone)
 
 
 def has_zone_in_pattern(pattern: str) -> bool:

@@ -70,6 +70,7 @@ def write_draft(
     others: Sequence[str] = (),
     *,
     known: Sequence[str] = (),
+    time: str | None = None,
 ) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
@@ -82,6 +83,7 @@ def write_draft(
         others: The paths of further tables, which are read with the same keys. A version number
             applies only to the first table, because each table counts its own versions.
         known: The tables and columns that are known at prediction time.
+        time: The column with the time of each row, or None to infer it.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -100,7 +102,7 @@ def write_draft(
         shared = {key: text for key, text in shared.items() if key not in _OF_ONE_TOPIC}
     paths = (path for path in dict.fromkeys(others) if path != source["path"])
     linked = [parse_source({**shared, "path": path}, file.parent) for path in paths]
-    draft = infer_project(name, main, file.parent, target, others=linked, known=known)
+    draft = infer_project(name, main, file.parent, target, others=linked, known=known, time=time)
     text = draft.text
     if main.avro_schema and is_schema_file(path := source["avro_schema"]):
         stated = write_value(os.path.relpath(path, file.parent))

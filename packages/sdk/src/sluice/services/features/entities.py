@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from itertools import compress
 from typing import Any
 
 from sluice_base.text import USE_CLUSTER, Text
@@ -78,6 +79,12 @@ def forget_entity(target: Target, url: str, name: str, value: Any) -> dict[str, 
         if all(parse_part(kind, text) is None for kind in kinds):
             raise _build_type_error(name, min(kinds))
         counts = store.forget(name, text)
+        for spec in (
+            one.spec
+            for one in stored
+            if one.find_key_type(name) and not counts.get(one.spec.digest)
+        ):
+            _warn_of_zeros(store, spec, text)
     _erase_logged_rows(target, [parse_part(kind, text) for kind in kinds])
     deleted: dict[str, int] = {}
     for spec in (status.spec for status in stored if status.spec.digest in counts):
@@ -130,6 +137,8 @@ def _read(
     spec = status.spec
     reading = store.read(spec, columns, at)
     warn_if_expired(status, reading.times[0])
+    if not reading.found[0]:
+        _warn_of_zeros(store, spec, next(iter(columns.values()))[0])
     values = {name: cell for name, (cell,) in reading.columns.items()}
     for name, kind in spec.features.items():
         if kind == "timestamp" and values[name] is not None:
@@ -140,6 +149,15 @@ def _read(
         at=to_datetime(reading.times[0]),
         values=values,
     )
+
+
+def _warn_of_zeros(store: OnlineStore, spec: ViewSpec, text: Any) -> None:
+    """Point to a code such as 0007. Only a model's package records whether 7 stands for it."""
+    key = spec.keys[0]
+    if len(spec.keys) == 1 and spec.types[key.column] == "string" and text.isdecimal():
+        codes = ["0" * zeros + text for zeros in range(1, 20)]
+        for code in compress(codes, store.read(spec, {key.name: codes}, 0).found):
+            warn(f"view {spec.name} has no {key.name} {text}; did you mean {code}?")
 
 
 def _erase_logged_rows(target: Target, values: Iterable[Any]) -> None:
