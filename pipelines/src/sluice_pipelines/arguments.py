@@ -73,6 +73,7 @@ def build_arguments(project: Project) -> TaskArguments:
             | _format_output_rule(project.output_rule)
             | _name_views(project)
             | _name_replaced(project)
+            | _select_sections(whole["source"], "timezone")
         ),
         project=pack(whole),
     )

@@ -84,3 +84,10 @@ def test_only_a_recreated_topic_must_keep_its_keys(store):
     check_recreated_topic(store, empty)
     with pytest.raises(StoreError, match="from 20 keys to 0"):
         check_recreated_topic(store, empty.update_stream(topic_id="b"))
+
+
+def test_an_export_without_its_newest_days_is_refused(fill):
+    events = [one for day in range(7) for one in visits(20, day)]
+    fill(events, 7)
+    with pytest.raises(StoreError, match="recent"):
+        fill(events[:-40], 7)

@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 import yaml
 from sluice_components.draft.infer import infer_project
+from sluice_components.errors import ContractError
 from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.stage import build_table, ingest_plain
 from sluice_components.ingest.views.history import compute_features
@@ -216,3 +217,30 @@ def test_existing_project_reads_every_record_and_warns(broker, tmp_path, policy,
         "", source, [], [{"name": "age", "type": "integer"}], str(tmp_path / "raw")
     )
     assert (found["rows"], text in found["warnings"][0]) == (300, True)
+
+
+def write_orders(broker, hours_ahead=0):
+    """Write inserts without a label, and updates that add it and change `contacts`."""
+    records = []
+    for n in range(200):
+        at = 1_704_200_000_001 + n * 100_000
+        row = {
+            "customer": f"c{n % 100}",
+            "amount": n * 37 % 101,
+            "created_at": at + hours_ahead * 3_600_000,
+        }
+        for op, more in (("c", {"y": None, "contacts": 0}), ("u", {"y": n % 2, "contacts": n % 7})):
+            value = {"op": op, "after": row | more, "source": {"ts_ms": at + 5000 * (op == "u")}}
+            records.append(Record(value, str(n)))
+    broker.produce(topic := broker.create_topic("shop.orders"), records)
+    return Source(path=f"{broker.url}/{topic}")
+
+
+def test_draft_leaves_out_a_column_that_changes_with_the_outcome(broker, tmp_path):
+    project, _ = draft(tmp_path, write_orders(broker), "y")
+    assert project["features"]["numeric"] == ["amount"]
+
+
+def test_draft_stops_if_a_number_holds_local_time(broker, tmp_path):
+    with pytest.raises(ContractError, match=r"created_at .* 9 hours"):
+        draft(tmp_path, write_orders(broker, 9), "y", write_customers(broker))

@@ -16,13 +16,16 @@ from sluice_components.draft.changes import (
     shorten_topic,
     state_changes,
 )
+from sluice_components.draft.columns import find_time
 from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.names import is_id_name
 from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.row_time import choose_row_time
+from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import find_target
+from sluice_components.draft.versions import flag_changed, read_versions, require_same_clock
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import state_kind
@@ -71,6 +74,11 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         require_known_names(main, linked, known)
         timed = choose_row_time(main.profile, time, target, now, has_links=bool(linked))
         main = replace(main, profile=timed)
+        if main.source.has_updates:
+            versions, goal = read_versions(main), target or find_target(timed, None).name
+            main = replace(main, profile=flag_changed(timed, versions, goal.strip(), known))
+            if linked and (clock := find_time(Sample(main.profile), target, now)):
+                require_same_clock(main, versions, clock)
         files = ((file, table.source) for table in tables for file in table.files)
         books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]

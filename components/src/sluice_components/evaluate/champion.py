@@ -27,6 +27,8 @@ from sluice_package.objective import (
 )
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
+from sluice_package.portable.spelling import find_spelling
+from sluice_package.schema import ColumnType
 
 from sluice_components.dataset import Dataset
 from sluice_components.errors import DataError, StoreUnavailableError
@@ -122,6 +124,8 @@ class Challenger:
     """The parts of a large hold-out. Then `frame` and `inputs` hold only a part of it."""
     views: tuple[str, ...] = ()
     """The views whose features are in the tables, as `identify_view` names them."""
+    timezone: str | None = None
+    """The zone in which the main source's local times were read."""
     replaced: tuple[str, ...] = ()
     """The columns that hold masks or pseudonyms."""
     objective: Objective | None = None
@@ -197,7 +201,7 @@ def _try_comparison(
         opened = ModelPackage.open(package.folder, expect_digest=package.digest)
         views = OwnViews.select(opened.views, challenger.views, package.base)
         champion = replace(_load(opened), views=views)
-        if obstacle := _find_obstacle(challenger, champion):
+        if obstacle := _find_obstacle(challenger, champion) or _compare_zones(opened, challenger):
             return _not_comparable(f"{obstacle}, or remove `champion` from the project file")
         if views is not None:
             keys = (
@@ -219,6 +223,16 @@ def _try_comparison(
     if reason := _explain_inconclusive(found, is_imported=opened.is_imported):
         return found.model_copy(update={"standing": ChampionResult.INCONCLUSIVE, "reason": reason})
     return found
+
+
+def _compare_zones(champion: ModelPackage, challenger: Challenger) -> str:
+    """The hold-out has only times in UTC, from which another zone's reading cannot be restored."""
+    spelling, views = find_spelling(champion.spellings, ""), champion.views
+    then, now = (spelling and spelling.timezone) or "UTC", challenger.timezone or "UTC"
+    has_dates = any(one.type is ColumnType.TIMESTAMP for one in champion.contract.input.columns)
+    if then == now or not (has_dates or (views and any(one.spec["time"] for one in views.views))):
+        return ""
+    return f"the champion reads local times in {then} instead of {now}; compare them in a rollout"
 
 
 def _list_losses(

@@ -108,6 +108,8 @@ class EvaluationConfig:
     """Whether the packaged model will be a second fit on all rows."""
     views: tuple[str, ...] = ()
     """The project's feature views, as `identify_view` names them."""
+    timezone: str | None = None
+    """The zone in which the main source's local times were read."""
     replaced: tuple[str, ...] = ()
     """The columns that hold masks or pseudonyms."""
     objective: StatedObjective | None = None
@@ -147,6 +149,7 @@ def evaluate(
         rule=config.output_rule,
         dataset=holdout.dataset,
         views=config.views,
+        timezone=config.timezone,
         replaced=config.replaced,
         history=History(
             train=train.frame,

@@ -81,7 +81,10 @@ def _digest_subjects(subject: SubjectColumn, piece: pa.Table, answers: Answers) 
     if subject.name not in piece.schema.names:
         return [None] * len(answers.inputs)
     cells = to_text(piece[subject.name]).take(answers.inputs.index.to_numpy()).to_pylist()
-    texts = (spell_subject(one or "", is_integer=subject.is_integer) for one in cells)
+    texts = (
+        spell_subject(one or "", is_integer=subject.is_integer, width=subject.width)
+        for one in cells
+    )
     return [digest_user(one) if one else None for one in texts]
 
 

@@ -28,7 +28,7 @@ class TemporalSplit(Section):
     holdout: Share | None = None
     """Fraction of rows to hold out. Rows with the same timestamp stay together."""
     after: Moment | None = None
-    """Alternative to `holdout`: hold out the rows at or after this time."""
+    """Alternative to `holdout`: hold out the rows at or after this time, by default in UTC."""
     gap: Duration = Field(default="0s", validate_default=True)
     """Period before the hold-out whose rows are excluded from training, such as `1d`."""
 

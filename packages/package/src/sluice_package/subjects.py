@@ -4,6 +4,7 @@ import re
 from typing import Any, Final, NamedTuple
 
 from sluice_package.package import ModelPackage
+from sluice_package.portable.spelling import Spelling, find_spelling
 from sluice_package.schema import ColumnType
 
 _INTEGER: Final = re.compile(r"(?:\+|(-))?0*(\d+?)(?:\.0*)?")
@@ -14,6 +15,8 @@ class SubjectColumn(NamedTuple):
 
     name: str
     is_integer: bool = False
+    width: int = 0
+    """The length to which codes such as 0007 are padded with zeros."""
 
 
 def find_subject_column(package: ModelPackage) -> SubjectColumn | None:
@@ -23,11 +26,12 @@ def find_subject_column(package: ModelPackage) -> SubjectColumn | None:
     if not (name := project.get("subject")):
         return None
     types = {one["name"]: one["type"] for one in project.get("schema", ())}
-    return SubjectColumn(name, types.get(name) == ColumnType.INTEGER)
+    spelling = find_spelling(package.spellings, name) or Spelling()
+    return SubjectColumn(name, types.get(name) == ColumnType.INTEGER, spelling.width)
 
 
-def spell_subject(text: str, *, is_integer: bool) -> str:
+def spell_subject(text: str, *, is_integer: bool, width: int = 0) -> str:
     """Return a subject as its column has it after conversion."""
     text = text.strip()
     number = _INTEGER.fullmatch(text) if is_integer else None
-    return f"{number[1] or ''}{number[2]}" if number else text
+    return f"{number[1] or ''}{number[2]}" if number else text.zfill(width * text.isdecimal())

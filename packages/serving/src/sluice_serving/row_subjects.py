@@ -78,7 +78,7 @@ class SubjectFinder:
             return None
         is_integer = self.default == SubjectColumn(name, is_integer=True)
         if (spelling := find_spelling(self._spellings, name)) and spelling.width:
-            values = spelling.read_all(values, "string")
+            values = [spelling.read(one, "string") or one for one in values]
         return [_digest(one, is_integer=is_integer) for one in values]
 
 

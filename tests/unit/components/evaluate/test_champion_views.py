@@ -82,3 +82,8 @@ def test_only_a_changed_view_needs_its_source(champion, tmp_path):
 def test_a_champion_whose_key_is_gone_is_not_comparable(champion):
     challenger = build_challenger(LOANS.drop(columns="customer"))
     assert_message(compare_with_champion(champion, RULE, challenger, 7).reason, "customer")
+
+
+def test_a_champion_that_reads_times_in_another_zone_is_not_comparable(champion):
+    found = compare_with_champion(champion, RULE, replace(CHANGED, timezone="Asia/Tokyo"), 7)
+    assert (found.standing, "Asia/Tokyo" in found.reason) == (ChampionResult.NOT_COMPARABLE, True)

@@ -1,6 +1,5 @@
 """Converts entity keys to the fields under which their values are stored."""
 
-import re
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from numbers import Integral, Real
@@ -106,7 +105,7 @@ _ENCODERS: dict[ValueType, Callable[[Any], bytes]] = {
 }
 _PARSERS: dict[ValueType, Callable[[str], Any]] = {
     "string": str,
-    "integer": lambda text: int(re.sub(r"(?<=[0-9])\.0{1,2}$", "", text)),
+    "integer": int,
     "boolean": lambda text: {"true": True, "false": False}[text.lower()],
     "timestamp": lambda text: to_microseconds(datetime.fromisoformat(text)),
 }

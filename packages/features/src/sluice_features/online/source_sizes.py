@@ -66,6 +66,9 @@ class SourceSizes:
         whole, *recent = self._measured
         if recent and any(one.start != _ALWAYS for one in self._recorded):
             self._compare(new, recent[0], "recent ")
+            # An interrupted export lacks its end. The last two steps alone have too few events.
+            for newest in recent[1:-2]:
+                self._compare(new, newest, "recent ")
             if recent[0].events:  # any other loss is expiry, which later fills accept too
                 self._recorded = [one for one in self._recorded if one.start != _ALWAYS]
                 return

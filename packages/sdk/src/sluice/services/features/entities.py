@@ -12,7 +12,7 @@ from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.keys import parse_part, to_datetime
 from sluice_features.online.writer import read_clock
 from sluice_ledger.label_parser import FALSE, TRUE
-from sluice_package.portable.spelling import Spelling
+from sluice_package.portable.spelling import Spelling, has_lost_digits
 
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.features.arguments import parse_moment
@@ -182,6 +182,12 @@ def _read_key(spec: ViewSpec, kind: str, value: Any) -> str:
 
 def _to_text(value: Any) -> str:
     """Return a value as it would be typed. In pandas, integers with gaps are floats."""
+    if isinstance(value, float) and has_lost_digits(float(value)):
+        raise InvalidInputError(
+            f"the key {value} is a float that has lost digits",
+            hint="pass it as an integer or a string",
+            code="KeyTypeMismatch",
+        )
     return str(int(value) if isinstance(value, float) and value.is_integer() else value)
 
 
