@@ -4,9 +4,15 @@ from collections.abc import Iterator
 
 import pytest
 from support.gateway.kubernetes_world import kubernetes_world
+from support.gateway.seldon_world import seldon_world
 from support.local.engine_world import EngineWorld, real_world, standin_world
 
-MAKERS = {"stand-in": standin_world, "real": real_world, "kubernetes": kubernetes_world}
+MAKERS = {
+    "stand-in": standin_world,
+    "real": real_world,
+    "kubernetes": kubernetes_world,
+    "seldon": seldon_world,
+}
 
 
 @pytest.fixture(scope="package", params=["stand-in", "real"])

@@ -8,10 +8,18 @@ import pytest
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
 from support.eventually import eventually
-from support.local.engine_world import DEPLOYMENT, LOAN, EngineWorld
+from support.local.engine_world import DEPLOYMENT, LOAN, EngineWorld, read_route
 from support.messages import raises
 
-pytestmark = pytest.mark.parametrize("running", ["stand-in", "real", "kubernetes"], indirect=True)
+pytestmark = pytest.mark.parametrize(
+    "running", ["stand-in", "real", "kubernetes", "seldon"], indirect=True
+)
+
+
+@pytest.fixture
+def own_router(running):
+    if running.is_seldon:
+        pytest.skip("Seldon neither releases nor mirrors a client that sends `x-seldon-route`")
 
 
 def test_all_requests_go_to_stable_when_the_candidate_has_no_weight(world: EngineWorld):
@@ -32,6 +40,7 @@ def test_a_user_who_sends_the_route_back_stays_with_a_revision(world):
     assert world.count(40, x_sluice_route="loans-one") == {"loans-one": 40}
 
 
+@pytest.mark.usefixtures("own_router")
 def test_a_pinned_user_is_released_when_the_revision_loses_its_weight(world):
     world.settle(world.both(weight=50))
     assert world.ask(x_sluice_route="loans-two").revision == "loans-two"
@@ -39,6 +48,7 @@ def test_a_pinned_user_is_released_when_the_revision_loses_its_weight(world):
     assert world.count(40, x_sluice_route="loans-two") == {"loans-one": 40}
 
 
+@pytest.mark.usefixtures("own_router")
 def test_an_unknown_route_does_not_pin_a_client(world):
     assert world.ask(x_sluice_route="loans-nine").revision == "loans-one"
 
@@ -50,7 +60,7 @@ def test_the_mirror_gets_every_request_and_no_user_sees_it(world):
     eventually(lambda: asked <= {name for name, _ in world.seen_by(world.two)})
 
     new = {(name, copy) for name, copy in world.seen_by(world.two) if name not in before}
-    assert new == {(name, True) for name in asked}
+    assert new == {(name, not world.is_seldon) for name in asked}
     own = {(name, False) for name in asked}
     eventually(lambda: own <= set(world.seen_by(world.one)))
     assert world.count(40) == {"loans-one": 40}
@@ -65,6 +75,7 @@ def test_the_mirror_gets_its_percentage(world):
     assert 45 <= copies <= 140  # 90 expected; 1 run in 10 million is outside
 
 
+@pytest.mark.usefixtures("own_router")
 def test_a_mirror_also_copies_the_requests_of_pinned_users(world):
     world.settle(world.both(mirror=100))
     asked = world.ask(x_sluice_route="loans-one").request_id
@@ -132,9 +143,9 @@ def test_a_revision_gets_traffic_automatically_once_it_is_ready_and_not_before(w
         while not world.is_settled(wanted):
             seen.append(world.observe())
             time.sleep(0.02)
-    early = [one.routes for one in seen if late.name not in one.ready]
+    early = [one.routes for one in seen if one.routes is not None and late.name not in one.ready]
     assert early
-    assert all(routes == Routes(weights={"loans-one": 100}) for routes in early)
+    assert [routes for routes in early if routes != Routes(weights={"loans-one": 100})] == []
     assert load.failed == 0
 
 
@@ -173,8 +184,8 @@ def test_deployments_do_not_affect_each_other(world):
         lambda: world.engine.observe("fraud").routes == Routes(weights={"fraud-one": 100}),
         within=60,
     )
-    url = f"{world.url}/v2/models/fraud/ready"
-    assert httpx.get(url, trust_env=False).headers["x-sluice-route"] == "fraud-one"
+    url = f"{world.url}/v2/models/fraud/infer"
+    assert read_route(httpx.post(url, json=LOAN, trust_env=False)) == "fraud-one"
     assert world.observe().routes == Routes(weights={"loans-one": 100})
 
     world.engine.route("fraud", DesiredTraffic())

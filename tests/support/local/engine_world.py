@@ -28,7 +28,7 @@ from support.local.standin_runtime import StandInRuntime, received, standin
 from support.models.packages import loan_package
 
 DEPLOYMENT = "loans"
-ROUTE = "x-sluice-route"
+ROUTE, SELDON_ROUTE = "x-sluice-route", "x-seldon-route"
 LOAN = {
     "inputs": [
         {"name": "amount", "shape": [1], "datatype": "FP64", "data": [1200.0]},
@@ -49,6 +49,11 @@ class Answer:
     request_id: str
 
 
+def read_route(answer: httpx.Response) -> str:
+    """Return the revision that responded. Seldon names it as `:NAME_VERSION:`."""
+    return answer.headers.get(ROUTE) or answer.headers.get(SELDON_ROUTE, "")[1:].rpartition("_")[0]
+
+
 @dataclass
 class EngineWorld:
     """An engine, two revisions of one deployment, and a user."""
@@ -63,14 +68,18 @@ class EngineWorld:
     """A third revision that has not run before; it takes a while to become ready."""
     switch_seconds: float = 0.1
     """How soon new weights take effect."""
+    is_seldon: bool = False
+    """Seldon has its own route header, and does not mark mirrored requests."""
     client: httpx.Client = field(default_factory=lambda: httpx.Client(timeout=20, trust_env=False))
 
     def ask(self, **headers: str) -> Answer:
         """One request of a user."""
         names = {name.replace("_", "-"): value for name, value in headers.items()}
+        if self.is_seldon and ROUTE in names:
+            names[SELDON_ROUTE] = f":{names.pop(ROUTE)}_1:"
         url = f"{self.url}/v2/models/{DEPLOYMENT}/infer"
         answer = self.client.post(url, json=LOAN, headers=names)
-        route, request_id = answer.headers.get(ROUTE, ""), answer.headers.get("x-request-id", "")
+        route, request_id = read_route(answer), answer.headers.get("x-request-id", "")
         return Answer(answer.status_code, route, request_id)
 
     def count(self, requests: int, **headers: str) -> Counter[str]:
@@ -127,7 +136,7 @@ class Load:
                 sent = time.monotonic()
                 try:
                     answer = client.post(self._url, json=LOAN)
-                    status, revision = answer.status_code, answer.headers.get(ROUTE, "")
+                    status, revision = answer.status_code, read_route(answer)
                 except httpx.HTTPError:
                     status, revision = 0, ""
                 self.answers.append((sent, time.monotonic(), status, revision))

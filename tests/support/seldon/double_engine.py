@@ -25,13 +25,14 @@ class Driven:
     """One deployment, its engine and its desired traffic."""
 
     world: SeldonWorld
+    name: str = ""
     backend: Backend = field(default_factory=Backend)
     replicas: int | None = None
     capability: str = CAPABILITY
     """The server capability that its revisions require."""
 
     def __post_init__(self) -> None:
-        self.name = f"{self.world.prefix}churn"
+        self.name = self.name or f"{self.world.prefix}churn"
         self._began = datetime.now(UTC)
         self.store = ObjectCache()
         self.report = EnvoyRoutes([self.world.admin_url], max_age=0.1)
