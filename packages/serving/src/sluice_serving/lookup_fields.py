@@ -23,7 +23,9 @@ class LookupFields:
     def __init__(self, views: PackagedViews, spellings: Mapping[str, Any] | None) -> None:
         self._keys = [(key, find_spelling(spellings, key.name) or Spelling()) for key in views.keys]
         self._time = time = views.time
-        self._parse_times = parser_for(_TIME, (), time and find_spelling(spellings, time.name))
+        self._parse_times = parser_for(
+            _TIME, (), find_spelling(spellings, time.name) if time else None
+        )
 
     def read_keys(self, tensors: Inputs, sent: Columns) -> dict[str, list[Any]]:
         """Return the values of each key as training read them, with None for a missing one.
