@@ -7,6 +7,8 @@ from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_serving.errors import RejectedRequestError
+from sluice_serving.json_rows import NamedColumns
+from sluice_serving.plain_tensors import PlainTensor
 from sluice_serving.request_parser import RequestParser
 from support.messages import raises
 from support.models.packages import LOAN_CONTRACT
@@ -191,3 +193,12 @@ def test_many_unknown_inputs_have_linear_cost():
     tensors = [sent(Name(f"field {n}"), "INT64", [1]) for n in range(many)]
     assert len(problems(tensors)) == many + 4
     assert compared < 20 * many
+
+
+def test_rows_under_a_nested_or_untrimmed_name_count_towards_the_limits():
+    parser = RequestParser(
+        Contract(input=Schema(columns=(Column(name="a.b", type="float"),)), target="y")
+    )
+
+    assert parser.count_rows(NamedColumns({"a": [{"b": 1}] * 3})) == 3
+    assert parser.count_rows([PlainTensor(" a.b", [3], "FP64", [1, 2, 3])]) == 3

@@ -14,7 +14,14 @@ from operator import itemgetter
 from typing import Any, TypeAlias
 
 from sluice_package.portable.columns import Columns
-from sluice_package.portable.fields import ABSENT, fill_absent, find_column, find_value, match_names
+from sluice_package.portable.fields import (
+    ABSENT,
+    fill_absent,
+    find_column,
+    find_value,
+    list_keys,
+    match_names,
+)
 from sluice_package.portable.problems import MAX_PROBLEMS, format_names
 from sluice_package.portable.table_parser import NO_ROWS, TableParser
 
@@ -141,7 +148,9 @@ class NamedColumns:
 
     def count_rows(self, names: Collection[str]) -> int:
         """Return the length of the longest of these columns, at least 1."""
-        return max([1, *(len(self.columns.get(name, ())) for name in names)])
+        if all(name in self.columns for name in names):
+            return max([1, *(len(self.columns[name]) for name in names)])
+        return max([1, *(len(self.columns.get(key, ())) for key in list_keys(self.columns, names))])
 
     def read_column(self, name: str) -> list[Any]:
         """Return the values of a field, or none if it is absent."""

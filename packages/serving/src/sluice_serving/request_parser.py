@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 from sluice_package.contract import Contract
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.portable.columns import Columns
-from sluice_package.portable.fields import match_names
+from sluice_package.portable.fields import clean_name, match_names
 from sluice_package.portable.problems import InvalidInputError
 from sluice_package.portable.table_parser import NO_ROWS, TableParser
 from sluice_package.profile import Profile
@@ -68,7 +68,7 @@ class RequestParser:
             column.name: _ANY_DATATYPE if spellings else _DATATYPES[column.type]
             for column in columns
         }
-        self._names = list(self._types)
+        self._names, self._cleaned = list(self._types), set(map(clean_name, self._types))
         self._fitting = {(name, one) for name, some in self._datatypes.items() for one in some}
 
     def parse(self, tensors: Tensors) -> "pd.DataFrame":
@@ -103,7 +103,11 @@ class RequestParser:
         rows = 1
         for tensor in tensors:
             values = getattr(tensor.data, "root", tensor.data)
-            if type(values) is list and len(values) > rows and tensor.name in self._types:
+            if (
+                type(values) is list
+                and len(values) > rows
+                and clean_name(tensor.name) in self._cleaned
+            ):
                 rows = len(values)
         return rows
 

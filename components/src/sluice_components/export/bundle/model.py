@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
-from sluice_package.portable.fields import match_names
+from sluice_package.portable.fields import list_keys
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX, OutputRule
 from sluice_package.portable.problems import InvalidInputError, RequestProblem, format_value
 from sluice_package.portable.session import CompiledModel, SessionError
@@ -71,8 +71,7 @@ class Model:
                 "expected a dict that maps input names to lists, but got a "
                 f"{type(columns).__name__}"
             )
-        used = set(match_names(list(map(str, columns.keys())), self._names).values())
-        used |= {name[:dot] for name in used for dot, letter in enumerate(name) if letter == "."}
+        used = list_keys(set(map(str, columns.keys())), self._names)
         values = {
             str(name): _list_values(name, given) if name in used else []
             for name, given in columns.items()

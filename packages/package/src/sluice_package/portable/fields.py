@@ -53,3 +53,11 @@ def fold_name(name: str) -> str:
 def fill_absent(values: Iterable[Any]) -> list[Any]:
     """Replace `ABSENT` with a missing value."""
     return [None if one is ABSENT else one for one in values]
+
+
+def list_keys(given: Collection[str], wanted: Collection[str]) -> set[str]:
+    """Return the top-level names that can hold the wanted fields."""
+    names = set(match_names(given, wanted).values())
+    return names | {
+        name[:dot] for name in names for dot, letter in enumerate(name) if letter == "."
+    }
