@@ -193,9 +193,10 @@ def _are_events_purged(main: Table, proposal: Proposal, target: str) -> bool:
     goal = next((one for one in main.profile.columns if one.name == target), None)
     if goal is None or goal.distinct != 2:  # noqa: PLR2004 - two classes
         return False
-    truth, is_matched = Sample(main.profile).read(goal), proposal.link.is_matched
+    sample = Sample(main.profile)
+    truth, is_matched = sample.read(goal), proposal.link.is_matched
     share = (truth[~is_matched].dropna() != truth.mode()[0]).mean()
-    return bool(share > _NEARLY_ALL and is_related(Sample(main.profile), goal, is_matched))
+    return bool(share > _NEARLY_ALL and is_related(sample, goal, is_matched))
 
 
 def _measure_ages(main: Table, time: ColumnProfile, proposal: Proposal, own: ColumnProfile) -> Any:

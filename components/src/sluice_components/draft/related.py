@@ -47,6 +47,8 @@ class RelatedTables:
     target: str
     proposals: list[Proposal] = field(default_factory=list)
     unlinked: list[Table] = field(default_factory=list)
+    reasons: list[str] = field(default_factory=list)
+    """Why each table is unlinked. Finding a reason reads the table, so it is done once."""
 
     @property
     def keys(self) -> dict[str, ColumnType]:
@@ -135,6 +137,7 @@ def link_tables(
         keys = tuple(one for one in related.main.profile.columns if one.name in bridges)
     if not related.proposals:
         raise JoinError(describe_unlinked(main, others[0]), code="NoJoinKey")
+    related.reasons = list(map(related.explain, related.unlinked))
     return related
 
 

@@ -53,8 +53,7 @@ def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str
         yield "\n".join([why, "views:", *views])
     if notes:
         yield "\n".join(notes)
-    for table in related.unlinked:
-        yield write_comment(related.explain(table))
+    yield from map(write_comment, related.reasons)
 
 
 def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
@@ -79,8 +78,7 @@ def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]
             + (f"; a row sees only events whose {time} is earlier" if time and viewed else "")
         )
         yield from _list_doubts(proposal)
-    for table in related.unlinked:
-        yield related.explain(table)
+    yield from related.reasons
 
 
 def _list_used(roles: Sequence[Role]) -> set[str]:

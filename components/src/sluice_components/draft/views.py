@@ -162,15 +162,17 @@ def _list_usable_dates(
             or not (is_change_name(one.name) or find_date_flaw(sample, one, now))
         ]
     own = [one for one in filled if not is_other_time(one)]
-    nearly_whole = [
-        one for one in own if one.missing + sum(n for _, n in one.odd) <= _FEW_MISSING * one.rows
-    ]
+    nearly_whole = list(filter(_is_nearly_whole, own))
     sound = [
         one
         for one in nearly_whole
         if not find_date_flaw(sample, replace(one, missing=0, odd=()), now)
     ]
     return sound or nearly_whole or own[:1]
+
+
+def _is_nearly_whole(column: ColumnProfile) -> bool:
+    return column.missing + sum(count for _, count in column.odd) <= _FEW_MISSING * column.rows
 
 
 def _find_arrival(
@@ -183,7 +185,7 @@ def _find_arrival(
         one
         for one in dates
         if one is not time and one not in updates and not (is_updated and LOAD.search(one.name))
-        if one.missing + sum(count for _, count in one.odd) <= _FEW_MISSING * one.rows
+        if _is_nearly_whole(one)
         if not is_export_time(sample, one, time) and sample.read(one).max().year < _NEVER
         if _ARRIVAL.search(one.name)
         or (not VERSION_START.search(time.name) and find_later_date(sample, time, [one]))

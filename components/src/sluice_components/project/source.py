@@ -170,7 +170,8 @@ class _Located(Section):
 
     With `upsert`, a record replaces the row of its key, and a tombstone deletes it. `debezium`
     reads change events, also flattened ones. With `append`, each record is a new row. All three
-    convert the types of Kafka Connect. By default, each record is a row exactly as it was written.
+    convert Kafka Connect's types in Debezium events and in wrapped JSON.
+    By default, each record is a row exactly as it was written.
     """
 
 

@@ -20,6 +20,8 @@ _LARGEST: Final = 9e18
 def read_unix_times(text: pa.ChunkedArray, unit: int | None) -> pa.ChunkedArray:
     """Parse Unix times, with null for other cells. Without a unit, each cell's size shows it."""
     is_number = pc.match_substring_regex(text, PLAIN)
+    if not pc.any(is_number).as_py():  # the usual case, which needs none of the arrays below
+        return pa.chunked_array([pa.nulls(len(text), pa.timestamp("us"))])
     if unit is None:
         is_number = pc.and_not(is_number, pc.match_substring_regex(text, COMPACT_HOUR))
     floats = pc.if_else(is_number, text, None).cast(pa.float64()).to_numpy()

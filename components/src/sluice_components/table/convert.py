@@ -5,7 +5,6 @@ quarantine its row and quote it. The format of numbers and dates is inferred fro
 with the source's settings as the fallback.
 """
 
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -13,6 +12,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_package.portable.number_text import AMBIGUOUS
 from sluice_package.portable.time_text import LAST_SURE_YEAR
 from sluice_package.schema import ColumnType
 
@@ -32,7 +32,7 @@ from sluice_components.table.times import drop_far_times
 
 _TRUE, _FALSE = pa.array(sorted(TRUE)), pa.array(sorted(FALSE))
 _BOOLEAN_WORDS = "true/false, t/f, yes/no, y/n, 1/0 or 1.0/0.0"
-_IN_DOUBT = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}$")
+
 _WIDE = pa.decimal128(38, 0)
 """A type that holds every 64-bit integer, and also larger ones."""
 _LEAST, _MOST = (pa.scalar(bound, _WIDE) for bound in (-(2**63), 2**63 - 1))
@@ -182,7 +182,7 @@ def refuse_type(count: int, first: str, wanted: ColumnType, where: str) -> Contr
 def find_deciding_key(cell: str, wanted: ColumnType) -> str:
     """Return advice on the setting that resolves an ambiguous cell, or an empty string."""
     number = strip_notation(_chunked(pa.array([cell])))[0].as_py()
-    if wanted in {ColumnType.INTEGER, ColumnType.FLOAT} and _IN_DOUBT.match(number):
+    if wanted in {ColumnType.INTEGER, ColumnType.FLOAT} and AMBIGUOUS.match(number):
         sign = "," if "," in number else "."
         whole, decimal = number.replace(sign, ""), float(number.replace(sign, "."))
         return (

@@ -97,7 +97,7 @@ class ViewSpec(_Definition):
     time: str | None = None
     """None makes the view a lookup table whose rows are always visible."""
     known_at: str | None = None
-    delay: int = Field(default=0, exclude_if=lambda delay: not delay)
+    delay: int = Field(default=0, exclude_if=_is_unset)
     """Added to every time of an event, before the other rules apply."""
     id: str | None = None
     inclusive: bool = False

@@ -104,7 +104,8 @@ class RecordRows:
     def _parse_irregular(self, table: TableParser, names: Sequence[str]) -> Columns:
         values, row = dict[str, list[Any]](), len(self.records)
         optional = table.find_optional(chain.from_iterable(self.records))
-        for name, key in match_names(self.records[0], names).items():
+        keys = match_names(self.records[0], names)
+        for name, key in keys.items():
             if name not in optional and (gap := self._find_gap(key)) is not None:
                 row = min(row, gap)
             else:
@@ -112,7 +113,7 @@ class RecordRows:
                 values[name] = fill_absent(self._find_values(key))
         is_whole = len(values) == len(names)
         return table.parse_known(
-            values, () if is_whole else self._find_name_problems(table, names, row)
+            values, () if is_whole else self._find_name_problems(table, keys, optional, row)
         )
 
     def _find_gap(self, name: str) -> int | None:
@@ -121,14 +122,13 @@ class RecordRows:
         )
 
     def _find_name_problems(
-        self, table: TableParser, names: Sequence[str], row: int
+        self, table: TableParser, keys: dict[str, str], optional: set[str], row: int
     ) -> list[RequestProblem]:
-        record, keys = self.records[row], match_names(self.records[0], names)
-        optional = table.find_optional(chain.from_iterable(self.records))
+        record = self.records[row]
         present = (
-            one for one in names if one in optional or find_value(record, keys[one]) is not ABSENT
+            one for one in keys if one in optional or find_value(record, keys[one]) is not ABSENT
         )
-        used = {*keys.values(), *(name.partition(".")[0] for name in names)}
+        used = {*keys.values(), *(name.partition(".")[0] for name in keys)}
         unknown = islice((name for name in record if name not in used), MAX_PROBLEMS)
         problems = table.find_name_problems([*present, *unknown])
         if len(self.records) == 1:

@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Mapping, Sequence
+from functools import lru_cache, partial
 from typing import Any
 
 from sluice_ledger.batch import digest_user, join_subjects
@@ -30,7 +31,8 @@ class SubjectFinder:
     ) -> None:
         """`inputs` are the names of the contract's columns, for rows that have no names."""
         self.default, self._inputs = default, inputs
-        self._spellings, self._has_warned = spellings, False
+        self._find_spelling = lru_cache(partial(find_spelling, spellings))
+        self._has_warned = False
 
     def find(self, identity: RequestIdentity, tensors: Inputs, rows: int) -> Digests | None:
         """Return the `row_subject` of each row, or None if the request has no subjects.
@@ -77,7 +79,7 @@ class SubjectFinder:
         ):
             return None
         is_integer = self.default == SubjectColumn(name, is_integer=True)
-        if (spelling := find_spelling(self._spellings, name)) and spelling.width:
+        if (spelling := self._find_spelling(name)) and spelling.width:
             values = [spelling.read(one, "string") or one for one in values]
         return [_digest(one, is_integer=is_integer) for one in values]
 

@@ -3,8 +3,7 @@
 import logging
 from collections.abc import Generator, Iterable, Mapping
 from contextlib import contextmanager
-from functools import cached_property
-from typing import Any
+from functools import cached_property, lru_cache, partial
 
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, MonitoringStore
@@ -17,7 +16,7 @@ from sluice_ledger.segments import (
 )
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns, count_rows
-from sluice_package.portable.spelling import find_spelling
+from sluice_package.portable.spelling import Spelling, find_spelling
 from sluice_package.segments import SegmentColumn, Segments, list_definitions, read_segments
 
 from sluice_serving.request_parser import Inputs, read_extra_input
@@ -33,7 +32,8 @@ class SegmentTagger:
 
     def __init__(self, settings: RuntimeSettings, package: ModelPackage) -> None:
         self._settings = settings
-        self._package, self._spellings = package, package.spellings
+        self._package = package
+        self._find_spelling = lru_cache(partial(find_spelling, package.spellings))
         self.declared = read_segments(package)
         """The package's own segment columns, which are always tagged."""
         self._own = _key_columns(settings.revision, self.declared)
@@ -45,7 +45,10 @@ class SegmentTagger:
         """Return the segment of each row by key, or None if no column is tagged."""
         if not (active := self._active):
             return None
-        return {key: _assign(one, tensors, columns, self._spellings) for key, one in active.items()}
+        return {
+            key: _assign(one, tensors, columns, self._find_spelling(one.column))
+            for key, one in active.items()
+        }
 
     def publish_definitions(self, ledger: MonitoringStore) -> None:
         """Store this package's definitions, so that stable can use them during a rollout."""
@@ -104,15 +107,12 @@ def _key_columns(revision: str, columns: Iterable[SegmentColumn]) -> dict[str, S
 
 
 def _assign(
-    definition: SegmentColumn,
-    tensors: Inputs,
-    columns: Columns,
-    spellings: Mapping[str, Any] | None,
+    definition: SegmentColumn, tensors: Inputs, columns: Columns, spelling: Spelling | None
 ) -> list[str]:
     if definition.column in columns:
         return definition.assign(columns[definition.column])
     rows = count_rows(columns)
     values = read_extra_input(tensors, definition.column)
-    if spelling := find_spelling(spellings, definition.column):
+    if spelling:
         values = spelling.read_all(values, definition.type)
     return definition.assign(values) if len(values) == rows else [ABSENT] * rows

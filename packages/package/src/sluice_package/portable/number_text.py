@@ -29,7 +29,7 @@ def _build_pattern(decimal: str, thousands: str) -> str:
 STYLES = {".": _build_pattern(r"\.", ","), ",": _build_pattern(",", r"\.")}
 """The numbers that are valid with each decimal separator."""
 _PLAIN = re.compile(PLAIN)
-_AMBIGUOUS = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}")
+AMBIGUOUS = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}$")
 
 
 def parse_number(
@@ -49,7 +49,7 @@ def parse_number(
     if not is_plain and any(one in text and one not in symbols for one in SYMBOLS):
         return None
     bare = text if is_plain else _strip_notation(text)
-    if decimal is None and (is_integer or "," in bare) and _AMBIGUOUS.fullmatch(bare):
+    if decimal is None and (is_integer or "," in bare) and AMBIGUOUS.fullmatch(bare):
         return None
     if (decimal == "," or not is_plain) and re.match(STYLES[decimal or "."], bare):
         text = bare.replace("." if decimal == "," else ",", "").replace(",", ".")

@@ -1,10 +1,9 @@
 """How the training source wrote the values of each column: `sluice/spellings.json`.
 
-Invariant: a cell that training has read gives the same value here, as text or as pandas parses it.
+Invariant: a cell that training has read gives the same value here.
 """
 
 import json
-import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -88,9 +87,8 @@ class Spelling:
         return None if kind == "integer" and has_lost_digits(number) else number
 
     def _read_number(self, number: float, kind: str) -> Any:
-        is_time = kind == "timestamp" and (
-            number % 1 == 0 or abs(number) > date.max.year
-        )  # 2012.10
+        # The month 2012.10 would be January as a number.
+        is_time = kind == "timestamp" and (number % 1 == 0 or abs(number) > date.max.year)
         if is_time or (kind == "string" and not has_lost_digits(number)):
             return self._read_text(_format_number(number).zfill(self.width), kind)
         return None
@@ -149,5 +147,5 @@ def _list_aliases(text: str) -> Iterator[str]:
 
 
 def _format_number(number: float) -> str:
-    is_whole = type(number) is float and math.isfinite(number) and number.is_integer()
+    is_whole = type(number) is float and number.is_integer()
     return str(int(number) if is_whole else number)
