@@ -4,7 +4,7 @@ import json
 import shutil
 import stat
 import subprocess
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
@@ -13,18 +13,24 @@ import yaml
 from click.testing import CliRunner
 from sluice import Client, SluiceError, create_key
 from sluice_components.errors import SecretError
+from sluice_components.privacy.catalog import list_indexes, store_index
 from sluice_components.register.stage import RegistryLocation, register, register_plain
+from sluice_components.registry import connect
 from sluice_core.api.governance import TrustedKey
 from sluice_core.api.load import load_documents
 from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
+from sluice_ledger.audit import AuditKind
 from sluice_operator.laptop.home import Home
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
+from sluice_package.package import ModelPackage
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
+from support.data.people import build_index
+from support.local.audited import AuditedLaptop
 from support.local.simulated import HEALTHY, NAME, uri
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package
@@ -35,6 +41,7 @@ from support.signing import KEY_ID, Stage
 pytestmark = pytest.mark.integration
 
 MODEL = uri("1")
+TRAINER = "Trainer@example.com"
 WORKSPACE = "build/sluice"
 VOLATILE = (KEY_ID, r"sha256:[0-9a-f]+", r"for \d\w*")
 
@@ -50,6 +57,7 @@ def site(tmp_path_factory):
         tracking_uri=f"sqlite:///{workspace / 'mlflow.db'}",
         name=NAME,
         alias="challenger",
+        trainer=TRAINER,
         artifacts=str(workspace / "artifacts"),
     )
     with pytest.MonkeyPatch.context() as patch:
@@ -186,10 +194,14 @@ def test_the_bill_of_materials_is_valid_cyclonedx(site):
     assert "roc_auc" in {one["type"] for one in metrics}
 
 
-def open_stage(folder):
+class AuditedStage(Stage, AuditedLaptop):
+    """A stage whose operator writes the audit log."""
+
+
+def open_stage(folder, kind=Stage):
     """Return an installation whose clock starts now, because commands use the real one."""
     world = World(traffic=Traffic(per_second=100), now=datetime.now(UTC))
-    return Stage(home=Home(root=folder), world=world)
+    return kind(home=Home(root=folder), world=world)
 
 
 @pytest.fixture
@@ -311,3 +323,51 @@ def test_attest_submits_each_attestation_once(site, tmp_path):
     assert first == again
     stored = Home(root=tmp_path).objects.list(MODEL_ATTESTATION)
     assert sorted(one["spec"]["type"] for one in stored) == ["Package", "Signature"]
+
+
+def open_audited(folder, name, *keys):
+    stage = open_stage(folder / name, AuditedStage).govern(stage=name, keys=list(keys))
+    stage.entry = create_key(stage.home.stage_key, name=name, stage=name).entry
+    stage.client = Client(home=stage.home.root, workspace=folder / f"{name}-models")
+    stage.world.behaviours[MODEL] = HEALTHY
+    return stage
+
+
+@pytest.fixture
+def dev(site, tmp_path, monkeypatch):
+    """A stage whose log has the training of its stable model."""
+    monkeypatch.setenv("SLUICE_ACTOR", "promoter")
+    stage = open_audited(tmp_path, "dev").deploy("1", digest=site.digest)
+    stage.client = Client(home=stage.home.root, workspace=site.folder / WORKSPACE)
+    assert stage.client.audit_model(site.digest).training.trainers == (TRAINER,)
+    return stage.finish()
+
+
+def test_the_trainer_and_the_subject_index_survive_two_promotions(site, dev, tmp_path):
+    index, lineage = build_index("ann-1842"), ModelPackage.open(site.folder / "package").lineage
+    header = index.header.model_copy(update={"dataset": lineage["data"]["raw"]})
+    for one in (replace(index, header=header), build_index("of-another-model")):
+        store_index(connect(site.place.tracking_uri), one.to_bytes(), NAME, site.place.artifacts)
+    test, prod = open_audited(tmp_path, "test"), open_audited(tmp_path, "prod")
+    for source, destination in ((dev, test), (test, prod), (test, prod)):
+        source.client.promote_stage(NAME, destination.client)
+        training = destination.run(1).finish().client.audit_model(site.digest).training
+        assert (training.trainers, training.code) == ((TRAINER,), lineage["code"]["digest"])
+    assert len(prod.read_log(AuditKind.TRAINING)) == 1
+    assert len(list(list_indexes(connect(f"sqlite:///{tmp_path}/prod-models/mlflow.db")))) == 1
+    receipt = prod.client.erase("ann-1842", dry_run=True).to_dict()
+    assert f"{MODEL}, deployed as {NAME} (stable)" in json.dumps(receipt, default=str)
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_only_a_trusted_statement_names_the_trainer_through_gitops(dev, tmp_path, is_trusted):
+    prod = open_audited(tmp_path, "prod", *[dev.entry] * is_trusted)
+    dev.client.promote_stage(NAME, to_file=tmp_path / "churn.yaml")
+    assert sluice(tmp_path, "apply", "-f", "churn.yaml", "--home", prod.home.root).returncode == 0
+    logged = tuple(one.actor for one in prod.run(1).finish().read_log(AuditKind.TRAINING))
+    assert logged == prod.read_claim(1).trainers == (TRAINER,) * is_trusted
+
+
+def test_a_statement_keeps_its_trainer_while_the_log_is_unavailable(dev):
+    dev.set_available(is_available=False)
+    assert soak(dev).read_claim(1).trainers == (TRAINER,)

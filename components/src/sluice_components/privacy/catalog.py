@@ -16,6 +16,7 @@ EXPERIMENT: Final = "sluice.subjects"
 """The MLflow experiment with one run per index. No project can have a name with a dot."""
 _CONTENT_TAG: Final = "sluice.index"
 _PROJECT_TAG: Final = "sluice.project"
+_DATASET_TAG: Final = "sluice.dataset"
 _FINISHED: Final = "attributes.status = 'FINISHED'"
 
 
@@ -25,6 +26,8 @@ class StoredIndex:
 
     project: str
     run: str
+    dataset: str = ""
+    """Empty if an earlier version stored the index."""
 
     def read(self, client: Any) -> SubjectIndex:
         """Download the index.
@@ -46,6 +49,7 @@ def store_index(client: Any, content: bytes, project: str, artifacts: str) -> No
     with open_run(client, experiment, project) as run, TemporaryDirectory() as folder:
         client.set_tag(run, _CONTENT_TAG, digest)
         client.set_tag(run, _PROJECT_TAG, project)
+        client.set_tag(run, _DATASET_TAG, SubjectIndex.parse(content).header.dataset)
         Path(folder, INDEX_FILE).write_bytes(content)
         client.log_artifact(run, str(Path(folder, INDEX_FILE)))
 
@@ -61,9 +65,24 @@ def list_indexes(client: Any) -> Iterator[StoredIndex]:
             page_token=token,
         )
         for run in page:
-            yield StoredIndex(project=run.data.tags.get(_PROJECT_TAG, ""), run=run.info.run_id)
+            yield StoredIndex(
+                project=run.data.tags.get(_PROJECT_TAG, ""),
+                run=run.info.run_id,
+                dataset=run.data.tags.get(_DATASET_TAG, ""),
+            )
         if not (token := page.token):
             return
+
+
+def find_indexes(client: Any, dataset: str) -> list[tuple[str, bytes]]:
+    """Return the project and the content of each index of a dataset.
+
+    Raises:
+        Exception: A download failed. The client of each store has its own exception types.
+    """
+    possible = (one for one in list_indexes(client) if one.dataset in {"", dataset})
+    read = ((one.project, one.read(client)) for one in possible)
+    return [(project, one.to_bytes()) for project, one in read if one.header.dataset == dataset]
 
 
 def _find_experiment(client: Any, artifacts: str) -> str:

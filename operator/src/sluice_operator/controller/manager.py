@@ -198,6 +198,7 @@ class Operator:
             list_states=lambda: self.reconciler.states_by_key if self.may_write() else {},
             clock=dependencies.clock,
             key_file=self.settings.stage_key_file,
+            open_ledger=self.open_ledger,
         )
 
     def _has_user_counts(self, key: Key) -> bool:

@@ -6,7 +6,7 @@ GovernancePolicy specifies one. Signing is separate from reconciling, so no roll
 
 import logging
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -17,14 +17,17 @@ from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.controller.log import log_fields
 from sluice_core.signing.errors import SigningError
 from sluice_core.signing.keys import PrivateKey
-from sluice_core.signing.stage import VALIDITY, StageClaim, sign_claim
+from sluice_core.signing.stage import VALIDITY, StageClaim, StageOutcome, sign_claim
 from sluice_core.text import format_message
-from sluice_kube.errors import ClusterError
+from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
+from sluice_ledger.errors import LedgerError
 
+from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.governance_objects import GovernanceObjects
 from sluice_operator.controller.stage_claims import Standing, judge_attempt, list_standings
+from sluice_operator.controller.stage_trainers import StageTrainers
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
@@ -35,6 +38,7 @@ SHORTEST_RENEWAL, LONGEST_RENEWAL = timedelta(seconds=2), timedelta(hours=1)
 """A statement is signed again whenever its age has grown by a quarter, within these limits."""
 NO_KEY = "the operator has no stage key; set the Helm value stageKey.existingSecret"
 
+_Governed = tuple[Key, DeploymentState, GovernancePolicy]
 _log = logging.getLogger(__name__)
 
 
@@ -47,6 +51,7 @@ class _Task:
     stage: str
     policy: str
     standing: Standing
+    rules: GovernancePolicy = field(compare=False)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -59,6 +64,8 @@ class StageSigner:
     clock: Callable[[], datetime]
     key_file: Path | None
     """Read before signing, so that a new key applies without a restart."""
+    open_ledger: OpenLedger | None = None
+    _trainers: StageTrainers = field(init=False)
     _objects: GovernanceObjects = field(init=False)
     _due: dict[_Task, datetime] = field(default_factory=dict)
     _key_id: str = ""
@@ -66,6 +73,7 @@ class StageSigner:
 
     def __post_init__(self) -> None:
         self._objects = GovernanceObjects(self.store)
+        self._trainers = StageTrainers(self.store, self.open_ledger)
 
     def start(self, stop: threading.Event) -> None:
         """Sweep in a thread until `stop` is set."""
@@ -77,34 +85,44 @@ class StageSigner:
         threading.Thread(target=run, name="stage-signer", daemon=True).start()
 
     def sweep(self) -> None:
-        """Write the statements that are new, changed or due for renewal."""
+        """Write the statements that are new, changed or due, and record inherited trainers."""
         try:
-            self._sign_due()
+            governed = list(self._list_governed())
+            self._sign_due(governed)
+            for namespace, policy in {key[0]: policy for key, _, policy in governed}.items():
+                self._trainers.record(namespace, policy, self.clock())
         except Exception:  # noqa: BLE001 - rollouts must continue, and the next sweep may succeed
             _log.exception("Unexpected error while signing stage statements")
 
-    def _sign_due(self) -> None:
+    def _sign_due(self, governed: Iterable[_Governed]) -> None:
         now = self.clock()
         tasks = [
-            task for task in self._list_tasks() if now < (task.standing.until or now) + VALIDITY
+            task
+            for task in self._list_tasks(governed)
+            if now < (task.standing.until or now) + VALIDITY
         ]
         signer = self._read_key() if tasks else ""
         self._due = {task: self._due.get(task, now) for task in tasks}
         for task in (one for one in tasks if self._due[one] <= now):
             try:
                 is_written = self._write(task, signer, now)
-            except (ClusterError, ValueError) as error:
+            except (SluiceError, LedgerError, ValueError) as error:
                 text = "%s/%s: cannot write the stage statement, will retry: %s"
                 _log.info(text, *task.key, error, extra=log_fields(task.key))
                 continue
             wait = min(max((now - task.standing.since) / 4, SHORTEST_RENEWAL), LONGEST_RENEWAL)
             self._due[task] = now + (VALIDITY if is_written and task.standing.until else wait)
 
-    def _list_tasks(self) -> Iterator[_Task]:
+    def _list_governed(self) -> Iterator[_Governed]:
         states = self.list_states() if self.store.all(GOVERNANCE_POLICY) else {}
         for key, state in states.items():
             policy, *others = self._objects.list_policies(key) or (None,)
-            if others or not isinstance(policy, GovernancePolicy) or not policy.spec.stage:
+            if not others and isinstance(policy, GovernancePolicy):
+                yield key, state, policy
+
+    def _list_tasks(self, governed: Iterable[_Governed]) -> Iterator[_Task]:
+        for key, state, policy in governed:
+            if not policy.spec.stage:
                 continue
             for standing in list_standings(state.saved):
                 yield _Task(
@@ -113,6 +131,7 @@ class StageSigner:
                     stage=policy.spec.stage,
                     policy=policy.metadata.name,
                     standing=standing,
+                    rules=policy,
                 )
 
     def _read_key(self) -> PrivateKey | str:
@@ -127,6 +146,13 @@ class StageSigner:
             if isinstance(signer, str):
                 _log.warning("Cannot sign stage statements: %s", signer)
         return signer
+
+    def _find_trainers(self, task: _Task, result: object, now: datetime) -> tuple[str, ...]:
+        """Return the trainers. A result that qualifies no model does not wait for the log."""
+        if result not in {StageOutcome.PASSED, StageOutcome.FIRST_MODEL}:
+            return ()
+        digest = task.standing.attempt.revision.digest
+        return self._trainers.find(task.key[0], digest, task.rules, now)
 
     def _write(self, task: _Task, signer: PrivateKey | str, now: datetime) -> bool:
         """Write one statement. Return False if the record does not have the attempt's outcome."""
@@ -155,6 +181,7 @@ class StageSigner:
                     "ended_at": attempt.ended_at,
                     "signed_at": now,
                     "expires": (standing.until or now) + VALIDITY,
+                    "trainers": self._find_trainers(task, findings["result"], now),
                     **findings,
                 }
             )

@@ -151,6 +151,7 @@ class Controller:
             list_states=lambda: self._reconciler.states_by_key,
             clock=clients.clock,
             key_file=home.stage_key,
+            open_ledger=open_ledger,
         )
         self._next_sweep = -math.inf
         self.collectors = Deployments(lambda: self._reconciler.states_by_key), self._notifier

@@ -64,6 +64,8 @@ class StageClaim(StatusModel):
     """Digest of the steps and gates when the model was promoted."""
     compared_with: str = ""
     """Digest of the model that was stable during the rollout."""
+    trainers: tuple[str, ...] = ()
+    """Who trained or imported the model, according to the audit log and earlier stages."""
     gates: tuple[StageGate, ...] = ()
     skipped_steps: tuple[int, ...] = ()
     """Step numbers, from 1."""

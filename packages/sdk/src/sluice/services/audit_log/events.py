@@ -15,6 +15,7 @@ from sluice_core.user import find_login, find_user
 from sluice_kube.errors import SluiceError
 from sluice_ledger.audit import AuditEvent, AuditKind
 from sluice_ledger.audit.folder import EventFolder
+from sluice_ledger.audit.trainers import build_forwarded_event, select_trainer_reports
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import open_ledger
 from sluice_operator.laptop.home import PENDING_AUDIT, Home
@@ -67,13 +68,14 @@ def submit_event(target: Target, event: AuditEvent) -> None:
 
 
 def forward_training(target: Target, workspace: Path, digest: str) -> None:
-    """Record in a cluster who trained a package of a workspace.
+    """Record in a cluster who trained or imported a package of a workspace.
 
     This user's login name is replaced by their name in the cluster, which their approvals have.
     """
-    for event in EventFolder(workspace / AUDIT_FOLDER).list_events():
-        if (event.kind, event.digest) == (AuditKind.TRAINING, digest) and event.actor:
-            submit_event(target, replace(event, actor="") if event.actor == find_login() else event)
+    events = EventFolder(workspace / AUDIT_FOLDER).list_events()
+    for event in select_trainer_reports(one for one in events if one.digest == digest):
+        trainer = find_actor(target) if event.actor == find_login() else event.actor
+        submit_event(target, build_forwarded_event(event, trainer))
 
 
 def find_actor(target: Target) -> str:

@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery, list_entries
+from sluice_ledger.audit.trainers import ORIGIN_KINDS, list_trainers
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 
@@ -109,7 +110,7 @@ class AuditTrail:
             digests = {one.digest for one in self.registrations if one.data.get("uri") == uri}
             digest = digests.pop() if len(digests) == 1 else ""
         if digest and digest not in self._origins:
-            query = AuditQuery(digest=digest, kinds=(AuditKind.TRAINING, AuditKind.REGISTRATION))
+            query = AuditQuery(digest=digest, kinds=ORIGIN_KINDS)
             is_open = not self.source.namespace
             self._origins[digest] = _build_training(self.read(query, everywhere=is_open))
         return digest, self._origins.get(digest)
@@ -253,14 +254,13 @@ def _list_live(target: Target, name: str | None) -> dict[Key, Object]:
 
 
 def _build_training(entries: Sequence[AuditEntry]) -> RecordedTraining | None:
-    """Combine the reports about one digest. The first one has precedence."""
+    """Combine the reports about one digest. The first one with details has precedence."""
     known = [one for one in entries if isinstance(one.data.get("data"), dict)]
     if not known:
         return None
-    trainings = [one for one in known if one.kind == AuditKind.TRAINING] or known
-    first, actors = trainings[0], (one.actor for one in trainings if not one.data.get("copied"))
+    first = min(known, key=lambda one: ("stage" in one.data, one.kind != AuditKind.TRAINING))
     return RecordedTraining(
-        trainers=tuple(dict.fromkeys(filter(None, actors))),
+        trainers=list_trainers(known),
         time=first.time,
         run=next((str(one.data["run"]) for one in known if one.data.get("run")), ""),
         data=first.data["data"],

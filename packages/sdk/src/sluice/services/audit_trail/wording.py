@@ -228,7 +228,7 @@ _SUMMARIES: Final[Mapping[str, Callable[[Data, str], str]]] = {
     AuditKind.TRAINING: lambda d, digest: (
         f"{d['name']} {digest}{'' if d['accepted'] else ' (refused)'}"
     ),
-    AuditKind.REGISTRATION: lambda d, digest: f"{d['uri']} {digest}",
+    AuditKind.REGISTRATION: lambda d, digest: f"{d.get('uri', 'in another registry:')} {digest}",
     AuditKind.TOKEN: lambda d, _: f"token {d['id']} of {d['client']} {d['change']}",
     AuditKind.POLICY: lambda d, _: ", ".join(p["name"] for p in d.get("policies", ())) or "none",
     AuditKind.KEY: lambda d, _: f"new signing key {d['key']}",

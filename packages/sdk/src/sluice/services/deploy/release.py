@@ -49,6 +49,7 @@ from sluice.services.rollouts.waiting import (
     list_revisions,
     list_stable_revisions,
 )
+from sluice.services.stages.origin import read_subject_indexes, store_subject_indexes
 
 _ATTEMPTS: Final = 10
 _DEPLOYING: Final = Lock()
@@ -212,10 +213,11 @@ def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
         place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
         copied = copy_version(package.folder, place)
         forward_training(registry.target, workspace, package.digest)
-        event = build_registration_event(package, copied, "", is_copy=not package.is_imported)
+        event = build_registration_event(package, copied, "", is_copy=True)
         submit_event(registry.target, event)
         signatures = read_signatures(own.find_version(model.uri).source, own.uri)
         copy_signatures(signatures, copied, registry.uri)
+        store_subject_indexes(registry, read_subject_indexes(own, package))
     uri = format_version(copied.name, copied.version)
     with registry.open_package(uri) as stored:  # verifies the files that model servers will load
         _check_digest(registry, uri, stored.digest, model.digest)

@@ -42,6 +42,11 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.messages.usage import check_usage
 from sluice.services.rollouts.status import open_rollouts
+from sluice.services.stages.origin import (
+    forward_trainers,
+    read_subject_indexes,
+    store_subject_indexes,
+)
 from sluice.services.stages.statements import (
     Expectation,
     StageStatement,
@@ -131,7 +136,8 @@ def promote_model(request: PromotionRequest) -> Promotion:
             code="DigestMismatch",
         )
     statement = read_statement(source, name, stable.digest)
-    require_passed(parse_statement(statement.text).claim, datetime.now(UTC), replaces=False)
+    signed = parse_statement(statement.text)
+    require_passed(signed.claim, datetime.now(UTC), replaces=False)
     _warn_if_lapsed(name, body)
     rollouts = open_rollouts(site.target) if site else None
     current = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) if rollouts else None
@@ -139,6 +145,8 @@ def promote_model(request: PromotionRequest) -> Promotion:
     if rollouts:
         statement = _check_destination(rollouts, statement, document, current)
     uri, evidence = _copy_package(request, stable.uri, stable.digest)
+    if site:  # before the spec, so that no approval is counted without them
+        forward_trainers(request.source.target, request.source.workspace, site.target, signed)
     stage = AttestationSpec(
         digest=stable.digest, type=AttestationType.STAGE, content=statement.text
     )
@@ -281,6 +289,7 @@ def _copy_package(
             evidence = attest_package(stored.package, signatures)
             if site is None or named is None:
                 return uri, evidence
+            indexes = read_subject_indexes(registry, stored.package)
             folder = Path(shutil.copytree(stored.package.folder, Path(scratch, "package")))
         artifacts = choose_installation(site.target).prepare_registry(site.workspace)
         with open_registry(site.target, site.workspace, None) as registry:
@@ -289,6 +298,7 @@ def _copy_package(
             )
             copied = copy_version(folder, place)
             copy_signatures(signatures, copied, registry.uri)
+            store_subject_indexes(registry, indexes, artifacts)
         event = build_registration_event(ModelPackage.open(folder), copied, "", is_copy=True)
         submit_event(site.target, event)
     return format_version(copied.name, copied.version), evidence

@@ -80,6 +80,7 @@ class StageStatement:
             "stage": f"{self.stage} ({claim['namespace']}/{claim['deployment']}, attempt"
             f" {claim['attempt']})",
             "result": self.result + (f", because {claim['cause']}" if claim["cause"] else ""),
+            "trained by": ", ".join(claim["trainers"]),
             "gates": gates or "none",
             "soak": format_duration(self.soak),
             "expires": claim["expires"][:10],
@@ -254,5 +255,6 @@ def _explain_absence(status: Status, digest: str) -> str:
         )
     return (
         f"there is no statement about {digest[:19]}. The operator signs a few seconds after a"
-        " rollout that ran under a policy with spec.stage; try again, or roll out the model again"
+        " rollout that ran under a policy with spec.stage, if it can read the audit log; try"
+        " again, or roll out the model again"
     )
