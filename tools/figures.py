@@ -174,6 +174,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "tools/bench/ledger/throughput.py": ("bench/throughput.json", claims),
     "tools/bench/ledger/batches.py": ("bench/ledger_batches.json", claims),
     "tools/bench/ledger/audit_log.py": ("bench/ledger_audit_log.json", claims),
+    "tools/bench/ledger/audit_questions.py": ("bench/ledger_audit_questions.json", claims),
     "tools/bench/ledger/erasure.py": ("bench/ledger_erasure.json", claims),
     "tools/bench/ledger/sqlite_speed.py": ("bench/sqlite_speed.json", claims),
     "tools/bench/monitor/speed.py": ("bench/monitor-speed.json", claims),

@@ -16,11 +16,12 @@ from sluice_cli.commands.audit_questions import _KINDS
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
-from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit import AuditEntry, AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
+from support.ledger.releases import build_releases
 from support.local.audited import AuditedLaptop
 from support.local.audited_site import Site, approve, build_site, continue_at, copy_site
 from support.local.simulated import HEALTHY, NAME, PLAN, TICK, uri
@@ -375,3 +376,30 @@ def test_the_past_is_known_after_60_attempts_a_deletion_and_a_restore(tmp_path):
     verification = client.verify_audit_log()
     assert verification.passed
     assert any("records 1 gap" in one for one in verification.warnings)
+
+
+def test_the_inventory_warns_about_an_edited_approver(site):
+    with closing(sqlite3.connect(site.folder / ".sluice/ledger.db")) as database, database:
+        database.execute("UPDATE audit_body SET body = replace(body, ?, 'other')", (VALIDATOR,))
+    assert "audit verify" in sluice(site.folder, "audit", "inventory").stderr
+    assert [one["reason"] for one in ask(site.folder, "inventory")["gaps"]] == ["EntryChanged"]
+
+
+@pytest.mark.parametrize("are_promoted", [True, False])
+def test_questions_read_each_entry_a_constant_number_of_times(tmp_path, monkeypatch, are_promoted):
+    reads = []
+
+    def count_read(entry, name):
+        reads[-1] += 1
+        return object.__getattribute__(entry, name)
+
+    monkeypatch.setattr(AuditEntry, "__getattribute__", count_read)
+    for entries in (312, 1248):
+        reads.append(0)
+        with SqliteLedger(file := tmp_path / f"{entries}.db") as ledger:
+            ledger.append_audit(build_releases(entries, are_promoted=are_promoted))
+        source = "--ledger", f"sqlite:///{file}"
+        shown = sluice(tmp_path, "audit", "at", "2026-01-01", "UTC", *source).stdout
+        assert len(re.findall(r"candidate 50% +churn/.* Owner, Validator", shown)) == entries // 12
+        assert len(ask(tmp_path, "exceptions", *source)["exceptions"]) == entries // 12
+    assert reads[1] < 5 * reads[0]

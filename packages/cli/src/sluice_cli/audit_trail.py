@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import TYPE_CHECKING
 
+import typer
 from sluice.services.audit_trail import wording
 from sluice.services.audit_trail.questions import entry_to_dict
 from sluice.services.audit_trail.results import (
@@ -18,7 +19,7 @@ from sluice.services.audit_trail.results import (
     ServingHistory,
 )
 from sluice.services.audit_trail.trail import AuditSource
-from sluice.services.messages.text import to_one_line
+from sluice.services.messages.text import escape_controls, to_one_line
 
 from sluice_cli.options import Output
 from sluice_cli.output import (
@@ -32,6 +33,9 @@ from sluice_cli.output import (
 
 if TYPE_CHECKING:
     from sluice.services.audit_trail.dossier import Dossier
+
+_MAX_WRAPPED_ROWS = 200
+"""A longer table has one line per row, because wrapping takes about a millisecond per row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,5 +172,10 @@ def _print_facts(facts: Iterable[tuple[str, str]]) -> None:
 
 
 def _print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
-    if rows:
+    if len(rows) > _MAX_WRAPPED_ROWS:
+        lines = [head, *([escape_controls(to_one_line(cell)) for cell in row] for row in rows)]
+        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+        padded = ("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+        typer.echo("\n".join(padded))
+    elif rows:
         console.print(render_table(head, rows))

@@ -78,6 +78,8 @@ class AuditEntry:
     or `ledger`. Unlike `actor`, a client cannot choose it."""
     is_redacted: bool = False
     """Whether `actor` and `data` were deleted."""
+    is_changed: bool = False
+    """Whether it differs from its own hashes. Only verification detects recomputed hashes."""
 
     def to_event(self) -> AuditEvent:
         """Return the event that the writer submitted."""

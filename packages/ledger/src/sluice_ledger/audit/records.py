@@ -168,6 +168,7 @@ def decode_record(record: AuditRecord) -> AuditEntry:
             arrived=from_microseconds(record.arrived),
             writer=record.writer,
             is_redacted=record.body is None,
+            is_changed=not _matches_hashes(record),
         )
     except (ValueError, TypeError, KeyError, OverflowError) as error:
         raise LedgerError(
@@ -175,6 +176,12 @@ def decode_record(record: AuditRecord) -> AuditEntry:
             hint=Text("run {sluice audit verify}"),
             code="AuditLogDamaged",
         ) from error
+
+
+def _matches_hashes(record: AuditRecord) -> bool:
+    salt, body = record.salt or "", record.body
+    has_own_body = body is None or hash_body(salt, body) == record.commitment
+    return has_own_body and hash_record(record).hex() == record.leaf
 
 
 def check_query(query: AuditQuery, namespace: str) -> None:

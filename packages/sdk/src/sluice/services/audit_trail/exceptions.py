@@ -9,7 +9,7 @@ from sluice_core.api.governance import RiskClass
 from sluice_core.types import ActionVerb
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 
-from sluice.services.audit_trail.history import DeploymentHistory, order
+from sluice.services.audit_trail.history import DeploymentHistory, find_last, order
 from sluice.services.audit_trail.results import RecordedException
 from sluice.services.audit_trail.trail import AuditTrail
 
@@ -70,8 +70,8 @@ def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
 
 def _find_stable(history: DeploymentHistory, entry: AuditEntry) -> Mapping[str, Any] | None:
     """Return the revision that was stable at an entry's time, for an entry without a digest."""
-    earlier = [one for one in history.select(AuditKind.TRAFFIC) if one.time <= entry.time]
-    revisions = earlier[-1].data.get("revisions", ()) if earlier else ()
+    last = find_last(history.select(AuditKind.TRAFFIC), entry.time)
+    revisions = last.data.get("revisions", ()) if last else ()
     return next((one for one in revisions if one["role"] in {"stable", "first"}), None)
 
 
@@ -82,8 +82,8 @@ def _list_ungoverned(history: DeploymentHistory) -> Iterator[RecordedException]:
             continue
         assessed = [
             one.data
-            for one in history.select(AuditKind.CLEARANCE)
-            if one.digest == entry.digest and one.sequence < entry.sequence
+            for one in history.select(AuditKind.CLEARANCE, entry.digest)
+            if one.sequence < entry.sequence
         ]
         last = next((one["requirements"] for one in assessed[::-1] if one.get("requirements")), ())
         if unmet := ", ".join(one["name"] for one in last if not one.get("met")):

@@ -1,10 +1,13 @@
 """The history of one deployment, computed from its entries without I/O."""
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import pairwise
+from functools import cached_property, partial
+from itertools import accumulate, pairwise
+from operator import attrgetter
 from typing import Any
 
 from sluice_core.api.approval import ApprovalRole
@@ -26,6 +29,7 @@ FindOrigin = Callable[[str, str], tuple[str, RecordedTraining | None]]
 """Returns the digest and the training of a model, given its digest, if any, and its URI."""
 COUNTED = "counted"
 _NOT_LOADED = {"role": "", "weight": 0, "mirror": 0}
+_TIME, _SEQUENCE = attrgetter("time"), attrgetter("sequence")
 
 
 def order(entry: AuditEntry) -> tuple[datetime, int]:
@@ -33,8 +37,17 @@ def order(entry: AuditEntry) -> tuple[datetime, int]:
     return entry.time, entry.sequence
 
 
+def find_last(entries: Sequence[AuditEntry], time: datetime) -> AuditEntry | None:
+    """Return the last of some sorted entries up to a time."""
+    count = bisect_right(entries, time, key=_TIME)
+    return entries[count - 1] if count else None
+
+
 class DeploymentHistory:
-    """Everything that the log has about one name in one namespace, across deletions."""
+    """Everything that the log has about one name in one namespace, across deletions.
+
+    An answer can have a row for each entry, so lookups use indexes instead of scanning.
+    """
 
     def __init__(
         self, key: tuple[str, str], entries: Iterable[AuditEntry], find_origin: FindOrigin
@@ -42,21 +55,22 @@ class DeploymentHistory:
         self.namespace, self.name = key
         self.entries = sorted(entries, key=order)
         self._find_origin = find_origin
-        self._by_kind: dict[str, list[AuditEntry]] = {}
+        self._selections = defaultdict[tuple[str, str | None], list[AuditEntry]](list)
         for entry in self.entries:
-            self._by_kind.setdefault(entry.kind, []).append(entry)
+            self._selections[entry.kind, None].append(entry)
+            self._selections[entry.kind, entry.digest].append(entry)
         self._revisions = {one["revision"]: one for one in self._list_revisions()}
+        self._specs = [one for one in self.select(AuditKind.DEPLOYMENT) if "spec" in one.data]
 
-    def select(self, kind: AuditKind, until: datetime | None = None) -> Sequence[AuditEntry]:
-        """Return the entries of a kind up to a time, oldest first."""
-        found = self._by_kind.get(kind, [])
-        return found[: bisect_right(found, until, key=lambda one: one.time)] if until else found
+    def select(self, kind: AuditKind, digest: str | None = None) -> Sequence[AuditEntry]:
+        """Return the entries of a kind, or only those about one digest, oldest first."""
+        return self._selections.get((kind, digest), ())
 
     def find_spec(self, time: datetime | None = None) -> Plain:
         """Return the data of the spec at a time. Before the first entry, it is the first spec."""
-        specs = [one for one in self.select(AuditKind.DEPLOYMENT) if "spec" in one.data]
-        earlier = [one for one in specs if time is None or one.time <= time] or specs[:1]
-        return earlier[-1].data if earlier else {}
+        if not (specs := self._specs):
+            return {}
+        return ((find_last(specs, time) or specs[0]) if time else specs[-1]).data
 
     def find_revision(self, name: str) -> Plain | None:
         """Return the model, URI and digest of a revision."""
@@ -64,14 +78,31 @@ class DeploymentHistory:
 
     def find_model(self, digest: str) -> Plain | None:
         """Return the latest revision with a digest, or a stand-in if it was only assessed."""
-        for one in reversed(self._revisions.values()):
-            if self._find_origin(one["digest"], one["uri"])[0] == digest:
-                return one
-        if any(one.digest == digest for one in self.entries):
-            specs = (one.data.get("spec", {}) for one in self.select(AuditKind.DEPLOYMENT))
-            uris = {one["model"].get("digest"): one["model"]["uri"] for one in specs if one}
-            return {"revision": "", "model": "", "uri": uris.get(digest, ""), "digest": digest}
-        return None
+        return self._models.get(digest)
+
+    @cached_property
+    def _models(self) -> Mapping[str, Plain]:
+        named = (one.data["spec"]["model"] for one in self._specs if one.data["spec"])
+        uris = {one.get("digest"): one["uri"] for one in named}
+        models: dict[str, Plain] = {
+            digest: {"revision": "", "model": "", "uri": uris.get(digest, ""), "digest": digest}
+            for digest in {one.digest for one in self.entries}
+        }
+        for one in self.revisions:
+            models[one["digest"] or self._find_origin("", one["uri"])[0]] = one
+        return models
+
+    @cached_property
+    def _clearances(self) -> "_Clearances":
+        return _Clearances(self.select(AuditKind.CLEARANCE))
+
+    @cached_property
+    def _promotions(self) -> Mapping[str, Sequence[AuditEntry]]:
+        found = defaultdict[str, list[AuditEntry]](list)
+        for one in self.select(AuditKind.VERDICT):
+            if one.data.get("outcome") == "Promoted":
+                found[one.digest].append(one)
+        return found
 
     @property
     def revisions(self) -> Iterable[Plain]:
@@ -114,8 +145,8 @@ class DeploymentHistory:
 
     def describe(self, time: datetime, revisions: Iterable[Plain]) -> AuditedDeployment:
         """Return the owner, class and the given revisions at a time, without a period."""
-        spec, clearances = self.find_spec(time), self.select(AuditKind.CLEARANCE, time)
-        clearance = clearances[-1].data if clearances else {}
+        spec, last = self.find_spec(time), find_last(self.select(AuditKind.CLEARANCE), time)
+        clearance = last.data if last else {}
         return AuditedDeployment(
             namespace=self.namespace,
             name=self.name,
@@ -169,25 +200,24 @@ class DeploymentHistory:
         self, digest: str, time: datetime, trainers: set[str]
     ) -> Iterator[RecordedDecision]:
         kinds = AuditKind.APPROVAL, AuditKind.OVERRIDE
-        entries = [one for kind in kinds for one in self.select(kind, time) if one.digest == digest]
+        entries = [one for kind in kinds for one in self.select(kind, digest) if one.time <= time]
         entries.sort(key=order)
-        found = (_find_parts(one.data, digest) for one in self.select(AuditKind.CLEARANCE, time))
-        assessed = [one for one in found if one is not None] if entries else []
-        counts, parts = list(map(_list_counted, assessed)), assessed[-1] if assessed else ()
-        ever = {name: one for counted in counts for name, one in counted.items()}
+        parts = self._clearances.find_parts(digest, time) if entries else ()
+        counted = _list_counted(parts)
         for place, entry in enumerate(entries):
             name = entry.data.get("name", "")
-            stamp = ever.get(name, {}).get("expires") or entry.data.get("expires")
+            ever = counted.get(name) or self._clearances.find_counted(digest, name, time)
+            stamp = ever.get("expires") or entry.data.get("expires")
             expires = datetime.fromisoformat(stamp) if stamp else None
             is_surplus = any(_is_surplus(entry, part) for part in parts)
             states = (
                 ("", entry.data.get("decision") not in {"Approve", "Override"}),
                 ("revoked", any(_ends(later, entry) for later in entries[place + 1 :])),
                 ("expired", expires is not None and expires <= time),
-                (COUNTED, bool(counts) and name in counts[-1]),
+                (COUNTED, name in counted),
                 ("signed off", (is_surplus or not parts) and self._is_sign_off(entry)),
                 ("not needed", is_surplus),
-                ("no longer counted", name in ever),
+                ("no longer counted", bool(ever)),
             )
             yield RecordedDecision(
                 by=entry.actor,
@@ -210,20 +240,52 @@ class DeploymentHistory:
 
     def is_governed(self, entry: AuditEntry) -> bool:
         """Return whether the last assessment before an entry was made under a policy."""
-        earlier = [one for one in self.select(AuditKind.CLEARANCE) if one.sequence < entry.sequence]
-        return bool(earlier) and (earlier[-1].is_redacted or _has_policy(earlier[-1].data))
+        last = self._clearances.find_before(entry)
+        return last is not None and (last.is_redacted or _has_policy(last.data))
 
     def _find_requirements(self, digest: str, time: datetime, role: str) -> tuple[Plain, ...]:
-        assessed = [one for one in self.select(AuditKind.CLEARANCE, time) if one.digest == digest]
-        promotions = [
-            one
-            for one in self.select(AuditKind.VERDICT, time)
-            if one.digest == digest and one.data.get("outcome") == "Promoted"
-        ]
-        if promotions and role != "candidate" and self.is_governed(last := promotions[-1]):
-            assessed = [one for one in assessed if one.sequence < last.sequence] or assessed
-        found = assessed[-1].data.get("requirements", ()) if assessed and digest else ()
+        last = find_last(self.select(AuditKind.CLEARANCE, digest), time)
+        promotion = find_last(self._promotions.get(digest, ()), time)
+        if last and promotion and role != "candidate" and self.is_governed(promotion):
+            last = min(self._clearances.find_before(promotion, digest) or last, last, key=order)
+        found = last.data.get("requirements", ()) if last and digest else ()
         return tuple({"name": "", "met": False, "message": "", **one} for one in found)
+
+
+class _Clearances:
+    """The indexes of a deployment's clearance entries."""
+
+    def __init__(self, entries: Sequence[AuditEntry]) -> None:
+        self._ungoverned = [one for one in entries if not _has_policy(one.data)]
+        self._assessing = defaultdict[str, list[AuditEntry]](list)
+        self._counting = defaultdict[tuple[str, str], list[AuditEntry]](list)
+        for entry in (one for one in entries if _has_policy(one.data)):
+            for part in (one for one in _list_parts(entry) if "digest" in one):
+                self._assessing[part["digest"]].append(entry)
+                for name in _list_counted([part]):
+                    self._counting[part["digest"], name].append(entry)
+        arrived = defaultdict[str | None, list[AuditEntry]](list)
+        for entry in sorted(entries, key=_SEQUENCE):
+            arrived[None].append(entry)
+            arrived[entry.digest].append(entry)
+        newer = partial(max, key=order)
+        self._newest = {digest: list(accumulate(own, newer)) for digest, own in arrived.items()}
+
+    def find_before(self, entry: AuditEntry, digest: str | None = None) -> AuditEntry | None:
+        """Return the newest clearance that the log had when an entry arrived."""
+        newest = self._newest.get(digest, [])
+        count = bisect_left(newest, entry.sequence, key=_SEQUENCE)
+        return newest[count - 1] if count else None
+
+    def find_parts(self, digest: str, time: datetime) -> Sequence[Plain]:
+        """Return the last assessments of a digest, or none if no policy has applied since."""
+        last, end = find_last(self._assessing[digest], time), find_last(self._ungoverned, time)
+        return () if not last or (end and order(end) > order(last)) else _list_parts(last, digest)
+
+    def find_counted(self, digest: str, name: str, time: datetime) -> Plain:
+        """Return an approval or override as it was last counted, if it ever was."""
+        last = find_last(self._counting[digest, name], time)
+        return _list_counted(_list_parts(last, digest))[name] if last else {}
 
 
 def _list_shares(entry: AuditEntry) -> list[Plain]:
@@ -234,12 +296,10 @@ def _has_policy(clearance: Plain) -> bool:
     return bool(clearance.get("policy") or clearance.get("requirements"))
 
 
-def _find_parts(clearance: Plain, digest: str) -> Sequence[Plain] | None:
-    """Return the assessments of a digest: none without a policy, None if it is about others."""
-    if not _has_policy(clearance):
-        return ()
-    parts = clearance, clearance.get("stable") or {}
-    return [one for one in parts if one.get("digest") == digest] or None
+def _list_parts(clearance: AuditEntry, digest: str | None = None) -> list[Plain]:
+    """Return the assessments of the desired and the stable model, or those of one digest."""
+    parts = clearance.data, clearance.data.get("stable") or {}
+    return [one for one in parts if digest in {None, one.get("digest")}]
 
 
 def _list_counted(parts: Iterable[Plain]) -> dict[str, Plain]:

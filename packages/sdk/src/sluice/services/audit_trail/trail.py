@@ -40,6 +40,8 @@ _OF_DEPLOYMENT: Final = (
     *(AuditKind.OVERRIDE, AuditKind.ACTION, AuditKind.VERDICT, AuditKind.TOKEN),
 )
 DECISION_PENDING: Final = "DecisionPending"
+_SINGLE_ORIGINS: Final = 20
+"""The number of models whose origins are read one by one, before one query reads all."""
 _NO_LEDGER: Final = frozenset({"LedgerNotFound", "ComponentNotInstalled"})
 
 
@@ -69,6 +71,7 @@ class AuditTrail:
     decisions: Sequence[Object] = ()
     """The ModelApprovals that exist now."""
     _origins: dict[str, RecordedTraining | None] = field(default_factory=dict)
+    _changed: set[int] = field(default_factory=set)
 
     def read(self, query: AuditQuery, *, everywhere: bool = False) -> list[AuditEntry]:
         """Return the entries of the installation's namespace, or of all that the token may read."""
@@ -76,11 +79,20 @@ class AuditTrail:
             return []
         try:
             view = self.ledger.in_namespace("") if everywhere else self.ledger
-            return list(list_entries(view, query))
+            entries = list(list_entries(view, query))
         except LedgerError as error:
             if not (everywhere and error.code == "NamespaceForbidden"):
                 raise
             return self.read(query)
+        self._changed.update(one.sequence for one in entries if one.is_changed)
+        return entries
+
+    def describe_changes(self) -> str:
+        """Return a warning if any entry that was read does not match its hash."""
+        if not self._changed:
+            return ""
+        more = f" and {len(self._changed) - 1:,} more were" if len(self._changed) > 1 else " was"
+        return f"Entry {min(self._changed)}{more} changed in the log, so this answer may be false"
 
     @cached_property
     def histories(self) -> Mapping[Key, DeploymentHistory]:
@@ -107,18 +119,38 @@ class AuditTrail:
     def find_origin(self, digest: str, uri: str) -> tuple[str, RecordedTraining | None]:
         """Return a model's digest and training. A URI counts if only one digest had it."""
         if not digest:
-            digests = {one.digest for one in self.registrations if one.data.get("uri") == uri}
-            digest = digests.pop() if len(digests) == 1 else ""
+            digest = self._digests_by_uri.get(uri, "")
         if digest and digest not in self._origins:
-            query = AuditQuery(digest=digest, kinds=ORIGIN_KINDS)
-            is_open = not self.source.namespace
-            self._origins[digest] = _build_training(self.read(query, everywhere=is_open))
+            is_single = len(self._origins) < _SINGLE_ORIGINS
+            found = self._read_origins(digest) if is_single else self._all_origins
+            self._origins[digest] = _build_training(found.get(digest, ()))
         return digest, self._origins.get(digest)
+
+    @cached_property
+    def _digests_by_uri(self) -> Mapping[str, str]:
+        found: dict[str, str] = {}
+        for one in self.registrations:
+            if isinstance(uri := one.data.get("uri"), str):
+                found[uri] = one.digest if found.get(uri, one.digest) == one.digest else ""
+        return found
+
+    @cached_property
+    def _all_origins(self) -> Mapping[str, Sequence[AuditEntry]]:
+        return self._read_origins("")
+
+    def _read_origins(self, digest: str) -> Mapping[str, Sequence[AuditEntry]]:
+        found = defaultdict[str, list[AuditEntry]](list)
+        query = AuditQuery(digest=digest, kinds=ORIGIN_KINDS)
+        for entry in self.read(query, everywhere=not self.source.namespace):
+            found[entry.digest].append(entry)
+        return found
 
     def list_gaps(self, since: datetime | None, until: datetime | None) -> list[AuditGap]:
         """Return the gaps that overlap a period."""
         gaps = [*self._list_recorded_gaps(), *self._list_restores(), *self._list_unrecorded()]
         gaps += self._list_pending_decisions()
+        if changes := self.describe_changes():
+            gaps.append(AuditGap(reason="EntryChanged", message=changes))
         return [
             one
             for one in gaps
@@ -230,9 +262,12 @@ def open_trail(source: AuditSource, name: str | None = None) -> Iterator[AuditTr
                 raise
         if ledger and source.namespace:
             ledger = ledger.in_namespace(source.namespace)
-        yield AuditTrail(
+        trail = AuditTrail(
             source=source, ledger=ledger, name=name or "", live=live, decisions=decisions
         )
+        yield trail
+    if changes := trail.describe_changes():
+        warn(Text("{}; run {}", changes, source.target.name_command("audit", "verify")))
 
 
 def _list_objects(target: Target, kind: Kind) -> Sequence[Object]:
