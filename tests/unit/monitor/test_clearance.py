@@ -43,6 +43,24 @@ def test_an_override_opens_an_incident_even_if_monitoring_is_disabled(model):
     assert "owner@example.com has overridden" in model.incidents[0].status.summary
 
 
+def test_each_override_opens_its_own_incident_while_another_is_open(model):
+    report(model, "Lapsed")
+    model.act("Acknowledge")
+    for name in ("first", "second"):
+        report(model, "Lapsed", override=OVERRIDE | {"name": name, "by": name})
+        status = model.incidents[-1].status
+        assert status.summary.startswith(f"{name} has overridden")
+        assert set(status.signals) == {"Override", "ApprovalLapsed"}
+    assert model.endings == ["Superseded", "Superseded", "Open"]
+
+
+def test_the_summary_names_an_override_that_begins_with_another_alarm(model):
+    report(model, "Lapsed", override=OVERRIDE)
+    (incident,) = model.incidents
+    assert "no longer approved" in incident.status.summary
+    assert "has overridden" in incident.status.summary
+
+
 def test_an_overturned_promotion_opens_an_incident_until_it_is_accepted(model):
     for follow_up, ending in (
         ({"overturned": "run `sluice rollout undo`"}, "Open"),

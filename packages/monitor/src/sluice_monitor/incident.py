@@ -108,6 +108,9 @@ def _follow(
     status = _record(status, news[: MAX_ENTRIES - len(status.timeline)])
     if not deployment.spec.enabled and not seen.found.alarms:  # those of a policy remain
         return _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
+    if status.severity == WARNING and _find_new_override(status, seen):
+        message = "A new incident was opened for an emergency override, and has these alarms too"
+        return _close(status, "Superseded", message, seen.now)
     if revision == deployment.previous or not deployment.stable.name:
         return _take_alarms(status, seen)
     if revision != deployment.stable.name and not _is_only_override(status, seen):
@@ -118,6 +121,11 @@ def _follow(
             status, "Superseded", "A new incident was opened for a further change", seen.now
         )
     return _close_if_quiet(_take_ends(_take_alarms(status, seen), seen), previous, seen)
+
+
+def _find_new_override(status: IncidentStatus, seen: Observation) -> Finding | None:
+    news = hide_known(seen.found, merge_causes(*status.dismissed, *status.causes)).alarms
+    return next((one for one in news if one.signal is Signal.OVERRIDE), None)
 
 
 def _is_only_override(status: IncidentStatus, seen: Observation) -> bool:
@@ -169,7 +177,8 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
     worst = found.alarms[0]
     severity = INFO if worst.is_minor else WARNING
     if status.severity not in {severity, WARNING}:
-        summary = format_message(worst.message)
+        override = _find_new_override(status, seen) or worst
+        summary = format_message(" Also: ".join(dict.fromkeys((worst.message, override.message))))
         changes |= {"severity": severity, "summary": summary, "state": IncidentState.OPEN}
         changes["warned_at"] = None if worst.is_minor else seen.now
         news = [worst, *(one for one in news if one is not worst)]
