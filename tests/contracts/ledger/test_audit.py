@@ -123,3 +123,16 @@ def test_a_redacted_rejection_still_counts(ledger):
         "reason": "Redacted from entry 0"
     }
     assert verify_log(export_pages(ledger)).problems == ()
+
+
+def test_masking_changes_only_a_distinctive_id_in_a_reason(ledger):
+    data = {"decision": "Approve", "name": "cust-1842", "reason": "cust-1842 waited 7 days"}
+    ledger.append_audit([event := build_event(0, data=data), build_event(1)])
+    query = AuditQuery(kinds=(AuditKind.APPROVAL,))
+    numbers = [one.sequence for one in ledger.read_audit(query).entries]
+    for count in (1, 0):
+        subjects = ["cust-1842", "7", event.actor]
+        assert ledger.redact_audit(numbers, actor="", reason="Erasure", subjects=subjects) == count
+    original, other, copy = ledger.read_audit(query).entries
+    assert (original.is_redacted, other.is_redacted, copy.actor) == (True, False, event.actor)
+    assert copy.data == data | {"reason": "********* waited 7 days"}

@@ -39,6 +39,7 @@ ADDRESSES = {
     "AWS_DEFAULT_REGION": "us-east-1",
 }
 HOLDERS = {
+    "audit": "auditor",
     "erase": "privacy",
     "label": "business",
     "monitor": "monitor",

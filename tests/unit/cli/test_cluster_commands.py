@@ -42,7 +42,7 @@ from sluice_kube.resources import (
     POD,
     SERVICE,
 )
-from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit import AuditKind, AuditQuery
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.batch import digest_user
 from sluice_ledger.erasure_files import read_folder
@@ -253,6 +253,31 @@ def test_erasure_deletes_kubeflow_runs_and_keeps_its_list_in_a_bucket(trained, l
     assert erase(trained, f"{ERASED} --undo", **copy)["allowed"] == 1
     assert ERASED not in ledger.read_erasures()
     assert ERASED not in read_folder(file.parent)
+
+
+@pytest.mark.integration
+def test_erasure_masks_the_log_and_names_objects_and_missing_permissions(trained, ledger):
+    spec = {"decision": "Approve", "reason": "complaint by customer-1842"}
+    ledger.in_namespace("bank").append_audit([build_event(1842, data=spec)])
+    named = {"metadata": {"name": "one"}}
+    approval = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelApproval", "spec": spec}
+    event = {"apiVersion": "events.k8s.io/v1", "kind": "Event", "note": spec["reason"]}
+    trained.api.add([approval | named, event | named], "bank")
+    trained.api.denied["admin"].add("incidents")
+
+    limited = erase(trained, "customer-1842 --yes", SLUICE_LEDGER_TOKEN=token_of("privacy"))
+    assert (limited["status"], "audit-token" in limited["audit log"]["gaps"][0]) == (
+        "Partial",
+        True,
+    )
+
+    receipt = erase(trained, "customer-1842 --yes")
+    gaps = "\n".join(receipt["objects"]["gaps"])
+    assert "kubectl delete modelapprovals.sluice.dev one -n bank" in gaps
+    assert "Event bank/one" in gaps
+    assert "may not list incidents in shop" in gaps
+    original, copy = ledger.in_namespace("bank").read_audit(AuditQuery()).entries
+    assert (original.is_redacted, copy.data["reason"]) == (True, "complaint by " + "*" * 13)
 
 
 @pytest.mark.integration

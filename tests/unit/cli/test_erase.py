@@ -250,3 +250,27 @@ def test_a_quarantined_line_about_two_people_is_erased_by_either(tmp_path):
     (spool / f"one{DAMAGED}").write_text(f'{{"row_subject":"{both}"}}\n')
     erasure = Erasure(target=Target(home=tmp_path), erasures=ErasureList.of([ANN]))
     assert erase_spools(erasure).counts == {"quarantined_lines": 1}
+
+
+def test_an_id_that_differs_only_in_leading_zeros_is_reported_and_kept(shop):
+    with open_ledger(shop) as ledger:
+        ledger.append_predictions([answered("of-007", subject=digest_user("007"))])
+    for subject, length in (("7", 3), ("01", 1)):
+        receipt = erase(shop, subject, "--yes")
+        assert receipt["status"] == "Partial"
+        assert f"length {length} differs from subject 1" in receipt["ledger"]["gaps"][0]
+    assert {"007", "1"} <= set(list_users(shop))
+    assert erase(shop, "7", "007", "--yes")["status"] == "Complete"
+
+
+@pytest.mark.slow
+def test_every_command_points_to_a_zero_padded_key(shop):
+    for name in ("sluice.yaml", "payments.csv", "profiles.csv"):
+        text = (
+            (shop / name).read_text().replace("customer, type: integer", "customer, type: string")
+        )
+        (shop / name).write_text(text.replace("\n1,", "\n007,"))
+    api.Client().fill_features()
+    for verb, key in (("get", "customer=7"), ("forget", "customer=0007")):
+        assert "did you mean 007?" in sluice(shop, "features", verb, key).stderr
+    assert "length 3" in erase(shop, "7", "--yes")["online store"]["gaps"][0]

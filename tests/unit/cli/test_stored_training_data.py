@@ -67,6 +67,12 @@ def test_a_retention_period_cannot_be_shorter_than_a_policy_requires(tmp_path):
     assert client.get_retention() == 183
 
 
+def test_a_zero_padded_code_in_an_index_is_reported():
+    search = SubjectSearch(["7"])
+    assert not search.test(build_index("0007"))
+    assert "length 4" in search.gaps.pop()
+
+
 def test_a_number_that_training_would_not_recognize_is_noticed():
     searches = [SubjectSearch(["007"]), SubjectSearch(["007", "7"])]
 

@@ -334,6 +334,8 @@ class RedactionIn(BaseModel):
     entries: Annotated[list[int], Field(fail_fast=True)]
     actor: str
     reason: str
+    subjects: Annotated[list[Subject], Field(fail_fast=True)] = []
+    """If there are any, each entry is appended again with only these masked."""
 
 
 class AuditCountOut(_Said):

@@ -63,9 +63,13 @@ class HttpAuditLog(ABC):
         params = {name: value for name, value in given.items() if value}
         return self._call("GET", api_types.AUDIT_ENTRIES, RecordPage, params=params).decode()
 
-    def redact_audit(self, sequences: Collection[int], *, actor: str, reason: str) -> int:
+    def redact_audit(
+        self, sequences: Collection[int], *, actor: str, reason: str, subjects: Collection[str] = ()
+    ) -> int:
         """See `AuditLog.redact_audit`."""
         body = {"entries": list(sequences), "actor": actor, "reason": reason}
+        if subjects:  # an earlier service rejects the field, and so deletes nothing
+            body["subjects"] = list(subjects)
         return self._call(
             "POST", api_types.AUDIT_REDACTIONS, api_types.AuditCountOut, json=body
         ).new

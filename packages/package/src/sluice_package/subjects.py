@@ -7,6 +7,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.spelling import Spelling, find_spelling
 from sluice_package.schema import ColumnType
 
+_MAX_WIDTH: Final = 20
 _INTEGER: Final = re.compile(r"(?:\+|(-))?0*(\d+?)(?:\.0*)?")
 
 
@@ -35,3 +36,10 @@ def spell_subject(text: str, *, is_integer: bool, width: int = 0) -> str:
     text = text.strip()
     number = _INTEGER.fullmatch(text) if is_integer else None
     return f"{number[1] or ''}{number[2]}" if number else text.zfill(width * text.isdecimal())
+
+
+def list_paddings(text: str) -> list[str]:
+    """Return the codes that differ from a text only in leading zeros, such as 7 and 07 for 007."""
+    plain = text.lstrip("0") or "0"
+    codes = map(plain.zfill, range(len(plain), _MAX_WIDTH + 1)) if text.isdecimal() else ()
+    return [one for one in codes if one != text]

@@ -106,11 +106,14 @@ class OnlineStore:
         """Return the names of the keys of all stored views."""
         return {key.name for status in self.list_views() for key in status.named_keys}
 
-    def find_entities(self, name: str, texts: Sequence[str]) -> set[str]:
-        """Return those of the texts that some view has as a value of the key `name`."""
+    def find_entities(self, name: str, texts: Sequence[str], *, exact: bool = False) -> set[str]:
+        """Return those of the texts that some view has as a value of the key `name`.
+
+        With `exact`, the text 007 does not match the integer 7.
+        """
         found = set()
         for view, position in self._locate_key(name):
-            kind = view.spec.types[view.spec.keys[position].column]
+            kind = "string" if exact else view.spec.types[view.spec.keys[position].column]
             parts = {text: encode_part(kind, parse_part(kind, text)) for text in texts}
             if len(view.spec.keys) > 1:
                 stored = set(parts.values()).intersection(self._scan_key(view, position))

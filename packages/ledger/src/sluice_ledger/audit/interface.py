@@ -28,8 +28,13 @@ class AuditLog(Protocol):
         """Return one page of the matching entries, starting at a previous page's cursor."""
         ...
 
-    def redact_audit(self, sequences: Collection[int], *, actor: str, reason: str) -> int:
+    def redact_audit(
+        self, sequences: Collection[int], *, actor: str, reason: str, subjects: Collection[str] = ()
+    ) -> int:
         """Delete the actor and data of entries, record that, and return how many had a body.
+
+        With `subjects`, only the entries whose reasons name one are redacted. Each is appended
+        again with the subjects masked.
 
         Raises:
             LedgerError: An entry does not exist, or cannot be redacted. Nothing was deleted.

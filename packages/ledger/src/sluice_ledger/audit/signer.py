@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from sluice_ledger.audit.checkpoint import ORIGIN_PREFIX, Checkpoint, parse_checkpoints
 from sluice_ledger.audit.entries import AuditKind, AuditQuery
 from sluice_ledger.audit.keys import KeyAnnouncement, SigningKey
+from sluice_ledger.audit.masking import LEDGER_WRITER
 from sluice_ledger.audit.records import STARTUP_KINDS
-from sluice_ledger.audit.sql import LEDGER_WRITER, LOCK_HEAD, SqlAuditLog, load_tree, select_page
+from sluice_ledger.audit.sql import LOCK_HEAD, SqlAuditLog, load_tree, select_page
 from sluice_ledger.audit.tree import MerkleTree
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.snapshot import Execute

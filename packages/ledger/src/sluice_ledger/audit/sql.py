@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from sluice_ledger.audit.checkpoint import Checkpoint, parse_checkpoints
 from sluice_ledger.audit.entries import AuditEvent, AuditKind, AuditPage, AuditQuery
+from sluice_ledger.audit.masking import LEDGER_WRITER, build_masked_copy, name_masked_copy
 from sluice_ledger.audit.records import (
     PERMANENT_KINDS,
     AuditRecord,
@@ -32,10 +33,10 @@ from sluice_ledger.audit.records import (
 )
 from sluice_ledger.audit.tree import MerkleTree
 from sluice_ledger.errors import LedgerError, RefusedError
+from sluice_ledger.mentions import Mentions
 from sluice_ledger.snapshot import Execute, Values
 
 DIRECT_WRITER = "direct"
-LEDGER_WRITER = "ledger"
 PAGE_ENTRIES = 5_000
 PAGE_CHARACTERS = 4 << 20
 MAX_REDACTED = 1_000
@@ -60,6 +61,10 @@ _NUMBERS = frozenset({"sequence", "time", "arrived"})
 _KNOWN = """
 SELECT namespace, kind, audit_entry.id FROM {rows} AS asked CROSS JOIN audit_entry
 WHERE audit_entry.id = {0} AND kind = {1} AND namespace = {2}
+"""
+_COPY = """
+SELECT sequence FROM audit_entry
+WHERE id = :id AND kind = :kind AND namespace = :namespace AND writer = :writer
 """
 _CHECKPOINTS = """
 SELECT size, note FROM audit_checkpoint WHERE size > :after AND size <= :until ORDER BY size
@@ -96,7 +101,13 @@ class SqlAuditLog(ABC):
             return select_page(execute, query, cursor, self._namespace)
 
     def redact_audit(
-        self, sequences: Collection[int], *, actor: str, reason: str, writer: str = DIRECT_WRITER
+        self,
+        sequences: Collection[int],
+        *,
+        actor: str,
+        reason: str,
+        subjects: Collection[str] = (),
+        writer: str = DIRECT_WRITER,
     ) -> int:
         """See `AuditLog.redact_audit`. The service passes the client's token as `writer`."""
         if not (reason.strip() and 0 < len(sequences) <= MAX_REDACTED):
@@ -104,11 +115,11 @@ class SqlAuditLog(ABC):
         with self._begin_write() as execute:
             tree = load_tree(execute, LOCK_HEAD)
             records = [self._find_redactable(execute, one) for one in sorted(set(sequences))]
-            deleted = [one for one in records if one.body is not None]
+            deleted = _plan_redaction(execute, records, subjects)
             for one in deleted:
                 execute("DELETE FROM audit_body WHERE sequence = :at", {"at": one.sequence})
             if deleted:
-                copies = [copy for one in deleted if (copy := _copy_refusal(one))]
+                copies = list(filter(None, deleted.values()))
                 self._append_entries(execute, tree, copies, LEDGER_WRITER)
                 data = {"entries": [one.sequence for one in deleted], "reason": reason}
                 event = self._build_own_event(AuditKind.REDACTION, tree, actor, data)
@@ -143,7 +154,9 @@ class SqlAuditLog(ABC):
             raise _refuse_redaction(f"there is no entry {sequence}")
         if (kind := found[0].kind) in PERMANENT_KINDS:
             raise _refuse_redaction(f"entry {sequence} is a {kind} entry, which verification needs")
-        return found[0]
+        key = {"id": name_masked_copy(sequence), "kind": kind, "namespace": found[0].namespace}
+        copies = () if found[0].body else execute(_COPY, key | {"writer": LEDGER_WRITER})
+        return self._find_redactable(execute, copies[0][0]) if copies else found[0]
 
     def _build_own_event(
         self, kind: AuditKind, tree: MerkleTree, actor: str, data: Values
@@ -275,6 +288,26 @@ def _add_leaf(tree: MerkleTree, event: EncodedEvent, arrived: int, writer: str) 
     )
     tree.append(leaf := hash_record(record))
     return record._replace(leaf=leaf.hex())
+
+
+def _plan_redaction(
+    execute: Execute, records: Iterable[AuditRecord], subjects: Collection[str]
+) -> dict[AuditRecord, EncodedEvent | None]:
+    """Return the records whose bodies are to be deleted, each with the copy to append."""
+    present, mentions = (one for one in records if one.body is not None), Mentions(subjects)
+    if not subjects:
+        return {one: _copy_refusal(one) for one in present}
+    return {one: copy for one in present if (copy := _copy_masked(execute, one, mentions))}
+
+
+def _copy_masked(execute: Execute, record: AuditRecord, mentions: Mentions) -> EncodedEvent | None:
+    """Return a masked copy. That of an old clearance must not pass for the present state."""
+    copy = build_masked_copy(decode_record(record), mentions)
+    if copy and copy.kind is AuditKind.CLEARANCE:
+        later = AuditQuery(deployment=record.deployment, kinds=(copy.kind,), limit=1)
+        if select_page(execute, later, record.sequence + 1, record.namespace).records:
+            copy = replace(copy, data={**copy.data, "state": ""})
+    return encode_event(copy) if copy else None
 
 
 def _copy_refusal(record: AuditRecord) -> EncodedEvent | None:

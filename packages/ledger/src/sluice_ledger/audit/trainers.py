@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from sluice_ledger.audit.entries import (
     AuditEntry,
@@ -12,15 +12,18 @@ from sluice_ledger.audit.entries import (
     AuditQuery,
     derive_event_id,
 )
-from sluice_ledger.audit.interface import list_entries
+from sluice_ledger.audit.interface import AuditLog, list_entries
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.interface import Ledger
 
 ORIGIN_KINDS = (AuditKind.TRAINING, AuditKind.REGISTRATION)
 _Report = TypeVar("_Report", AuditEntry, AuditEvent)
 
 
-def read_origin(ledger: Ledger, digest: str) -> list[AuditEntry]:
+class _Ledger(AuditLog, Protocol):
+    def in_namespace(self, namespace: str) -> AuditLog: ...
+
+
+def read_origin(ledger: _Ledger, digest: str) -> list[AuditEntry]:
     """Return the trainings and registrations of a digest in each namespace that is readable."""
     if not digest:
         return []

@@ -96,7 +96,11 @@ def _add_redactions(app: FastAPI, service: Service) -> None:
     ) -> api_types.AuditCountOut:
         def redact(given: api_types.RedactionIn) -> int:
             return service.connection.ledger(namespace).redact_audit(
-                given.entries, actor=given.actor, reason=given.reason, writer=f"token:{holder.name}"
+                given.entries,
+                actor=given.actor,
+                reason=given.reason,
+                subjects=given.subjects,
+                writer=f"token:{holder.name}",
             )
 
         async with read_body(request, service) as body:

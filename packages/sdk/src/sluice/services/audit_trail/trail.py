@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery, list_entries
+from sluice_ledger.audit.masking import merge_masked_copies
 from sluice_ledger.audit.trainers import ORIGIN_KINDS, list_trainers
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
@@ -98,7 +99,8 @@ class AuditTrail:
     def histories(self) -> Mapping[Key, DeploymentHistory]:
         """The history of each deployment that the log has or that exists now, sorted by name."""
         grouped = defaultdict[Key, list[AuditEntry]](list, {key: [] for key in self.live})
-        for entry in self.read(AuditQuery(deployment=self.name, kinds=_OF_DEPLOYMENT)):
+        entries = self.read(AuditQuery(deployment=self.name, kinds=_OF_DEPLOYMENT))
+        for entry in merge_masked_copies(entries):
             grouped[entry.namespace, entry.deployment].append(entry)
         if self.name and not grouped:
             raise NotFoundError(

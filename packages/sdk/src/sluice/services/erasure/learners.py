@@ -62,6 +62,7 @@ def find_learners(erasure: Erasure) -> Removal | None:
         counts={"stored_rows": rows},
         found=search.found | stored,
         problem="; ".join(filter(None, problems)),
+        gaps=tuple(sorted(search.gaps)),
         notes=(
             *(hide_subjects(one, erasure) for one in inventory.gaps),
             *_describe_unknown(unknown, datasets, bool(models)),

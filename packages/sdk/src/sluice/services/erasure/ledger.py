@@ -5,6 +5,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -16,6 +17,7 @@ from sluice_ledger.spool import DAMAGED, Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 
+from sluice.services.erasure.paddings import Paddings
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.installation.choice import choose_installation
@@ -80,7 +82,13 @@ def erase_ledger(erasure: Erasure) -> Removal | None:
         } or {0: ledger.apply_erasures(erasure.erasures)}
         if isinstance(ledger, SqliteLedger) and not erasure.dry_run:
             ledger.purge()
-    return _combine(reports)
+        paddings = Paddings(erasure.subjects)
+        gaps = paddings.describe(
+            part[place]
+            for _, part in split_subjects(paddings.codes)
+            for place in ledger.erase_subjects(part, dry_run=True).found
+        )
+    return replace(_combine(reports), gaps=gaps)
 
 
 def _combine(reports: dict[int, ErasureReport]) -> Removal:

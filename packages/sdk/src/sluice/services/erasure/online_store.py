@@ -11,6 +11,7 @@ from sluice_ledger.erasure import ErasureList
 from sluice_package.subjects import spell_subject
 
 from sluice.services.erasure.ledger import open_erasure_ledger
+from sluice.services.erasure.paddings import Paddings
 from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
 from sluice.services.features.store_access import open_optional_store
 from sluice.services.installation.choice import choose_installation
@@ -68,8 +69,12 @@ def _erase_named(store: OnlineStore, erasure: Erasure, names: set[str], known: s
     _remember_keys(erasure, chosen)
     erased = set[str]().union(*(found[name] for name in chosen)) - misspelt
     places = [place for place, one in enumerate(subjects) if one in misspelt]
+    paddings = Paddings([one if one not in misspelt else "" for one in subjects])
+    keys = (chosen or names) if paddings.codes else ()
+    padded = (one for key in keys for one in store.find_entities(key, paddings.codes, exact=True))
     return replace(
         removal,
+        gaps=(*removal.gaps, *paddings.describe(padded)),
         counts={"entities": len(erased)},
         found=[place for place, one in enumerate(subjects) if one in erased],
         problem=removal.problem or describe_spelling(places),

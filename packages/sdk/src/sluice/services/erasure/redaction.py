@@ -2,7 +2,8 @@
 
 import re
 from typing import Final
-from urllib.parse import quote
+
+from sluice_ledger.mentions import list_encodings
 
 from sluice.services.erasure.receipt import Erasure
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
@@ -20,7 +21,7 @@ def describe_error(error: Exception, erasure: Erasure) -> str:
 
 def hide_subjects(text: str, erasure: Erasure) -> str:
     """Replace each subject, also if it is escaped. Parts of longer words and addresses stay."""
-    forms = {form for one in erasure.subjects for form in (one, quote(one), ascii(one)[1:-1])}
+    forms = {form for one in erasure.subjects for form in list_encodings(one)}
     lowered = text.lower()
     for form in sorted((one for one in forms if one.lower() in lowered), key=len, reverse=True):
         whole = rf"(?<![^\W_])(?<!\d\.){re.escape(form)}(?![^\W_]|\.\d)"

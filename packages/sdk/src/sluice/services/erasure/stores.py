@@ -2,8 +2,16 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from sluice_ledger.mentions import is_distinctive
+
+from sluice.services.erasure.free_text.audit_log import erase_audit_log
+from sluice.services.erasure.free_text.files import erase_files
+from sluice.services.erasure.free_text.objects import erase_objects
+from sluice.services.erasure.free_text.registry import search_registry
+from sluice.services.erasure.free_text.search import TextSearch
 from sluice.services.erasure.ledger import erase_ledger, erase_spools
 from sluice.services.erasure.list_copy import copy_list
 from sluice.services.erasure.online_store import erase_online_store
@@ -36,7 +44,8 @@ def _find_learners(erasure: Erasure) -> Removal | None:
 
 
 def list_erasers(erasure: Erasure) -> list[tuple[str, Eraser]]:
-    """Return the stores in the order of the erasure. Training data is searched only by name."""
+    """Return the stores in the order of the erasure. Some can be searched only by name."""
+    search = TextSearch(erasure)
     by_digest: list[tuple[str, Eraser]] = [
         ("spool", erase_spools),
         ("ledger", erase_ledger),
@@ -47,6 +56,10 @@ def list_erasers(erasure: Erasure) -> list[tuple[str, Eraser]]:
         ("step outputs", _erase_workspace),
         ("kubeflow", _erase_kubeflow),
         ("training data", _find_learners),
+        ("audit log", partial(erase_audit_log, search)),
+        ("objects", partial(erase_objects, search)),
+        ("registry tags", partial(search_registry, search)),
+        ("local files", partial(erase_files, search)),
     ]
     return by_digest + by_name if erasure.subjects else by_digest
 
@@ -58,7 +71,10 @@ def list_unreached(erasure: Erasure) -> Iterator[str]:
         yield f"the Kafka topics {', '.join(topics)}, until their retention ends"
     yield from choose_installation(erasure.target).list_unerasable()
     if not erasure.subjects:
-        yield "step outputs that were restored too, until you erase their subjects by name"
+        yield "restored step outputs, reasons and notes, until you erase their subjects by name"
+    if not all(map(is_distinctive, erasure.subjects)):
+        yield "IDs that could be an ordinary word or number, in text other than reasons and notes"
+    yield "reasons in sent notifications, alerts, traces and exported dossiers; delete them there"
     yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
     yield "earlier exports of feature views, review rows and labelled predictions"
     yield "predictions whose request had no user, no subject and no value in a subject column"

@@ -9,6 +9,8 @@ from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key, read_key
 from sluice_package.subjects import spell_subject
 
+from sluice.services.erasure.paddings import Paddings
+
 
 @dataclass(slots=True)
 class SubjectSearch:
@@ -20,6 +22,7 @@ class SubjectSearch:
     lacks_key: bool = False
     misspelt: set[int] = field(default_factory=set)
     """The positions of found subjects that training would not recognize on the erasure list."""
+    gaps: set[str] = field(default_factory=set)
 
     def test(self, index: SubjectIndex) -> bool | None:
         """Return whether the index has any subject, or None if its key is not available."""
@@ -33,6 +36,9 @@ class SubjectSearch:
             index.find(self.subjects, derive_index_key(key)),
             index.header.is_integer,
         )
+        if not is_integer and (paddings := Paddings(self.subjects)).codes:
+            padded = index.find(paddings.codes, derive_index_key(key))
+            self.gaps.update(paddings.describe(paddings.codes[one] for one in padded))
         self.found.update(places)
         for place in places:
             if spell_subject(self.subjects[place], is_integer=is_integer) not in self.subjects:

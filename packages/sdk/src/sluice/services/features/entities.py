@@ -13,6 +13,7 @@ from sluice_features.online.keys import parse_part, to_datetime
 from sluice_features.online.writer import read_clock
 from sluice_ledger.label_parser import FALSE, TRUE
 from sluice_package.portable.spelling import Spelling, has_lost_digits
+from sluice_package.subjects import list_paddings
 
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.features.arguments import parse_moment
@@ -154,8 +155,11 @@ def _read(
 def _warn_of_zeros(store: OnlineStore, spec: ViewSpec, text: Any) -> None:
     """Point to a code such as 0007. Only a model's package records whether 7 stands for it."""
     key = spec.keys[0]
-    if len(spec.keys) == 1 and spec.types[key.column] == "string" and text.isdecimal():
-        codes = ["0" * zeros + text for zeros in range(1, 20)]
+    if (
+        len(spec.keys) == 1
+        and spec.types[key.column] == "string"
+        and (codes := list_paddings(text))
+    ):
         for code in compress(codes, store.read(spec, {key.name: codes}, 0).found):
             warn(f"view {spec.name} has no {key.name} {text}; did you mean {code}?")
 

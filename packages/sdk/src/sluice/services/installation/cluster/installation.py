@@ -274,5 +274,7 @@ class ClusterInstallation(Installation):
         return (
             "PostgreSQL's deleted rows until it vacuums them, and its WAL archives",
             "the spools of model servers, until the ledger receives and discards their records",
+            "reasons in the logs of the operator and the monitor, until you delete those logs",
+            "the reasons in retraining Jobs and their Pods, until you delete the Jobs",
             "archived logs of Kubeflow's steps, and runs that set a pipeline root of their own",
         )
