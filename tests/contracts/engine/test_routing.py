@@ -218,4 +218,5 @@ def test_deployments_do_not_affect_each_other(world):
 def test_an_unsupported_routing_is_rejected_and_changes_nothing(world, routing, code, name):
     with raises(UnsupportedRoutingError, code, name):
         world.engine.route(DEPLOYMENT, routing)
-    assert world.is_settled(world.both())
+    assert world.count(10) == {"loans-one": 10}
+    eventually(lambda: world.is_settled(world.both()), within=60)

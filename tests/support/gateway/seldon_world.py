@@ -4,6 +4,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import httpx
@@ -32,9 +33,10 @@ class ReconciledSeldon:
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
         with self._lock:
-            self._open(name).epoch += routing != self._wanted.get(name)
-            self._open(name).tell(routing)
-            self._wanted[name] = routing
+            driven = self._open(name)
+            epoch = driven.epoch + (routing != self._wanted.get(name))
+            driven.tell(replace(routing, epoch=routing.epoch or epoch))
+            driven.epoch, self._wanted[name] = epoch, routing
 
     def run(self) -> None:
         while not self.stop.wait(0.1):

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.api.gate_templates import resolve_spec
-from sluice_core.api.v1alpha1 import Gate, Spec, TemplateKind
+from sluice_core.api.v1alpha1 import Gate, TemplateKind
 from sluice_core.governance import (
     LedgerState,
     PackageEvidence,
@@ -14,7 +14,6 @@ from sluice_core.governance import (
     assess,
     compute_policy_digest,
 )
-from sluice_core.governance.policy_digest import UNBOUND_FIELDS
 from support.rollout.clearance import (
     GOVERNANCE,
     OWNER,
@@ -249,7 +248,6 @@ def test_the_policy_digest_covers_the_gates_of_templates() -> None:
 
 def test_the_policy_digest_is_stable_across_releases() -> None:
     """If this fails, an upgrade voids every approval."""
-    assert set(UNBOUND_FIELDS) <= {field.alias for field in Spec.model_fields.values()}
     assert compute_policy_digest(spec(strategy={"type": "Canary"}, gates=[])) == (
         "sha256:18c82987026c10603ef922bbec840b38606a4f56d5049de7715553ac00f74a36"
     )

@@ -1,32 +1,38 @@
 """Assesses a deployment against the cached policies, approvals and attestations. Never blocks."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Protocol
 
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.governance import GovernancePolicy
-from sluice_core.api.status import GovernanceStatus, ReleaseStatus
+from sluice_core.api.status import MAX_TRAINERS, GovernanceStatus, ReleaseStatus, SettingsStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance
-from sluice_core.governance import LedgerState, PackageEvidence, assess, compute_policy_digest
+from sluice_core.governance import LedgerState
 from sluice_core.governance.approvals import REFUSALS
 from sluice_core.governance.assessment import Policy
+from sluice_core.governance.settings import Settings
 from sluice_core.types import Revision
 from sluice_kube.resources import Object
 
+from sluice_operator.controller.approved_settings import ApprovedSettings, apply_settings
+from sluice_operator.controller.assessor import Assessor, drop_repeats
 from sluice_operator.controller.clearance_status import (
     build_approved_condition,
     build_governance_status,
     build_stable_status,
     complete_releases,
-    find_release,
+    list_declined,
     list_refusals,
     record_release,
     restore_decision,
 )
 from sluice_operator.controller.governance_objects import GovernanceObjects, parse_approval
+from sluice_operator.controller.rebinding import rebind, start_rebinding
+from sluice_operator.controller.trade_off_approvals import assess_trade_off, track_trade_off
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.conditions import Condition
@@ -48,6 +54,14 @@ class AuditLog(Protocol):
         """Return whether a ModelApproval is in the log."""
         ...
 
+    def find_trainers(self, key: Key, digest: str) -> tuple[str, ...] | None:
+        """Return who trained or imported a package, or None before the log has been read."""
+        ...
+
+    def find_risk_class(self, key: Key) -> str:
+        """Return the last class that was in effect for this name, even before a deletion."""
+        ...
+
     def list_refusals(self, key: Key) -> tuple[Object, ...]:
         """Return the rejections and revocations in the log, including deleted ones."""
         ...
@@ -63,67 +77,14 @@ class Governed:
     conditions: tuple[Condition, ...] = ()
     due: datetime | None = None
     """When the result changes without any change to an object."""
+    settings: Settings | None = None
+    """The governed settings in effect. None if those of the spec apply."""
+    findings: tuple[str, ...] | None = None
+    """The trade-offs that were open after the last pass. None before the first one."""
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Assessor:
-    """Assesses the revisions of one deployment in one pass."""
-
-    key: Key
-    spec: Spec
-    now: datetime
-    policies: Sequence[Policy]
-    approvals: Sequence[ModelApproval]
-    ledger: LedgerState
-    released: Sequence[ReleaseStatus]
-    read_evidence: Callable[[str, bool], PackageEvidence]
-    policy_digest: str
-
-    def assess_new(self, digest: str, *, replaces: bool) -> Clearance:
-        """Assess a model that is not yet stable."""
-        return self._assess(digest, self.read_evidence(digest, replaces), self.policy_digest)
-
-    def assess_served(self, revision: Revision, *, is_desired: bool) -> Clearance:
-        """Assess a current or former stable revision.
-
-        Once the spec names another model, its rollout policy is meant for that one. The approvals
-        of this revision then count under the rollout policy for which they were given.
-        """
-        digest = revision.digest
-        evidence = self._find_needed_evidence(digest)
-        results = (
-            self._assess(digest, evidence, one, is_replaced=not is_desired)
-            for one in self._list_policy_digests(digest, is_desired=is_desired)
-        )
-        return min(results, key=lambda one: (not one.is_approved, len(one.unmet)))
-
-    def _list_policy_digests(self, digest: str, *, is_desired: bool) -> Iterator[str]:
-        yield self.policy_digest
-        if not is_desired:
-            own = {one.spec.policy_digest for one in self.approvals if one.spec.digest == digest}
-            yield from sorted(own - {self.policy_digest})
-
-    def _find_needed_evidence(self, digest: str) -> PackageEvidence | None:
-        """Return None if the evidence was verified at release, because it may expire later."""
-        release = find_release(self.released, self._assess(digest, None, self.policy_digest))
-        return None if release and not release.override else self.read_evidence(digest, False)  # noqa: FBT003 - a callable
-
-    def _assess(
-        self,
-        digest: str,
-        evidence: PackageEvidence | None,
-        policy_digest: str,
-        *,
-        is_replaced: bool = False,
-    ) -> Clearance:
-        found = assess(
-            *(self.policies, *self.key, self.spec, digest, self.approvals, evidence, self.now),
-            ledger=self.ledger,
-            policy_digest=policy_digest,
-            approve_flags="--stable" if is_replaced else "",
-        )
-        assert found is not None
-        return found
+    def enforce(self, spec: Spec) -> Spec:
+        """Return a spec without the changes that wait for approval."""
+        return spec if self.settings is None else apply_settings(spec, self.settings)
 
 
 @dataclass(slots=True)
@@ -140,51 +101,64 @@ class Clearances:
         self._objects = GovernanceObjects(self.store)
 
     def observe(
-        self, key: Key, spec: Spec, status: Status, known: GovernanceStatus | None, now: datetime
+        self, key: Key, spec: Spec, status: Status, last: Governed, now: datetime
     ) -> Governed:
-        """Assess the desired, stable and standby models. `known` is the result of the last pass."""
+        """Assess the desired, stable and standby models, and choose the settings in effect."""
         policies = self._objects.list_policies(key)
         if not policies:
             return Governed()
-        known = known or GovernanceStatus()
-        released = complete_releases(known, status)
-        approvals = self.list_decisions(key, known)
-        assessor = _Assessor(
+        known = start_rebinding(last.status or GovernanceStatus(), spec, self._list_live(key))
+        approvals, wanted = self.list_decisions(key, known), build_revision(status.deployment, spec)
+        last_class = self.audit.find_risk_class(key) if self.audit else ""
+        settings = ApprovedSettings(spec, status, known.settings or SettingsStatus(), last_class)
+        spec = settings.keep_class(spec)
+        assessor = Assessor(
             key=key,
             spec=spec,
+            policy_digest=settings.policy_digest,
             now=now,
             policies=policies,
             approvals=approvals,
+            declined=list_declined(known, approvals),
             ledger=self._read_retention(key, policies, spec),
-            released=released,
+            released=complete_releases(known, status),
             read_evidence=lambda digest, replaces: self._objects.verify(
                 key[0], digest, policies, now, replaces=replaces
             ),
-            policy_digest=compute_policy_digest(spec),
+            find_trainers=partial(self.audit.find_trainers, key) if self.audit else lambda _: (),
+            find_audit_problem=partial(self._find_audit_problem, key),
         )
-        wanted, stable = build_revision(status.deployment, spec), status.stable
-        served = replace(assessor, approvals=_add_released(key[1], approvals, released))
-        serving = served.assess_served(stable, is_desired=stable == wanted) if stable else None
-        if serving and stable == wanted:
-            desired = serving
-        else:
-            problem = self._find_audit_problem(key, wanted.digest)
-            ledger = replace(assessor.ledger, audit_problem=problem)
-            desired = replace(assessor, ledger=ledger).assess_new(
-                wanted.digest, replaces=stable is not None and stable.digest != wanted.digest
-            )
-        shown = build_stable_status(serving, released) if serving else None
+        desired, serving = _assess_models(assessor, settings, wanted, status.stable)
+        trade_off = track_trade_off(known.trade_off, status, last.findings)
+        desired, trade_off = assess_trade_off(assessor, trade_off, status, desired)
+        chosen, trainers = settings.choose(desired), assessor.find_trainers(wanted.digest)
+        shown = build_stable_status(serving, assessor.released) if serving else None
+        wait = {
+            "declined": assessor.declined,
+            "waiting_since": _find_wait_start(known, settings, now),
+        }
+        remembered = {
+            "stable": shown,
+            "released": _record_release(assessor, serving, status),
+            "refusals": list_refusals(approvals, wanted.digest),
+            "trainers": _show_trainers(trainers, known, wanted.digest),
+            "settings": settings.to_status(chosen).model_copy(update=wait),
+            "trade_off": trade_off,
+            "rebinding": known.rebinding,
+        }
         return Governed(
             clearance=desired,
-            barred=tuple(_list_barred(served, status)),
-            status=build_governance_status(desired).model_copy(
-                update={
-                    "stable": shown,
-                    "released": record_release(released, serving, served.approvals, status),
-                    "refusals": list_refusals(approvals, wanted.digest),
-                }
+            settings=chosen,
+            findings=last.findings,
+            barred=tuple(_list_barred(assessor, settings, status))
+            if chosen and "fallback" in chosen
+            else (),
+            status=build_governance_status(desired).model_copy(update=remembered),
+            conditions=(
+                build_approved_condition(
+                    desired, shown, settings.waiting, is_stable=status.stable == wanted
+                ),
             ),
-            conditions=(build_approved_condition(desired, shown, is_stable=stable == wanted),),
             due=_find_due(desired, serving, now),
         )
 
@@ -193,11 +167,14 @@ class Clearances:
         logged = self.audit.list_refusals(key) if self.audit else ()
         saved = (one for one in (known.refusals if known else ()) if one.decision in REFUSALS)
         found = (
-            *map(self._objects.parse_approval, self._objects.list_approvals(key)),
+            *(rebind(one, known.rebinding if known else None) for one in self._list_live(key)),
             *(restore_decision(key[1], one) for one in saved),
             *map(parse_approval, logged),
         )
-        return _drop_repeats(found)
+        return drop_repeats(found)
+
+    def _list_live(self, key: Key) -> Iterator[ModelApproval]:
+        return filter(None, map(self._objects.parse_approval, self._objects.list_approvals(key)))
 
     def _read_retention(self, key: Key, policies: Sequence[Policy], spec: Spec) -> LedgerState:
         is_needed = any(
@@ -212,6 +189,8 @@ class Clearances:
             return ""
         if problem := self.audit.find_problem(key):
             return problem
+        if self.audit.find_trainers(key, digest) is None:
+            return "the trainers have not been read from the audit log yet"
         bodies = self._objects.list_approvals(key)
         own = (one for one in bodies if one["spec"].get("digest") == digest)
         if all(self.audit.is_recorded(key, one) for one in own):
@@ -219,33 +198,56 @@ class Clearances:
         return "the latest decision is not in the audit log yet"
 
 
-def _add_released(
-    target: str, approvals: Sequence[ModelApproval], released: Sequence[ReleaseStatus]
-) -> tuple[ModelApproval, ...]:
-    """Add the approvals that were recorded at a release. They must never count for a candidate."""
-    live = {(one.metadata.name, one.created_at) for one in approvals}
-    lost = (one for each in released for one in each.approvals if (one.name, one.at) not in live)
-    return _drop_repeats((*approvals, *(restore_decision(target, one) for one in lost)))
+def _assess_models(
+    assessor: Assessor, settings: ApprovedSettings, wanted: Revision, stable: Revision | None
+) -> tuple[Clearance, Clearance | None]:
+    """Return the clearances of the spec and of the stable model, and admit cleared settings."""
+    desired = serving = None
+    if stable != wanted:
+        replaces = stable is not None and stable.digest != wanted.digest
+        settings.admit(desired := assessor.assess_new(wanted.digest, replaces=replaces))
+    elif settings.waiting:
+        settings.admit(desired := assessor.assess_change(wanted.digest))
+    if stable:
+        digests = settings.list_policy_digests(stable)
+        serving = assessor.assess_served(stable.digest, digests, "--stable" if desired else "")
+    desired = desired or serving
+    assert desired is not None
+    return desired, serving
 
 
-def _drop_repeats(approvals: Iterable[ModelApproval | None]) -> tuple[ModelApproval, ...]:
-    unique: dict[object, ModelApproval] = {}
-    for one in filter(None, approvals):
-        identity = one.metadata.name, one.created_at, one.spec.digest, one.spec.decision
-        unique.setdefault(identity, one)
-    return tuple(unique.values())
+def _record_release(
+    assessor: Assessor, serving: Clearance | None, status: Status
+) -> tuple[ReleaseStatus, ...]:
+    if serving is None or assessor.find_trainers(serving.digest) is None:
+        return record_release(assessor.released, None, (), status)
+    return record_release(assessor.released, serving, assessor.list_grants(serving), status)
 
 
-def _list_barred(assessor: _Assessor, status: Status) -> Iterator[str]:
+def _show_trainers(
+    found: tuple[str, ...] | None, known: GovernanceStatus, digest: str
+) -> tuple[str, ...]:
+    if found is None:
+        return known.trainers if known.digest == digest else ()
+    return GovernanceStatus(trainers=found[:MAX_TRAINERS]).trainers  # shortens long names
+
+
+def _find_wait_start(
+    known: GovernanceStatus, settings: ApprovedSettings, now: datetime
+) -> datetime | None:
+    if not settings.waiting:
+        return None
+    last = known.settings if known.policy_digest == settings.policy_digest else None
+    return (last and last.waiting_since) or now.replace(microsecond=0)
+
+
+def _list_barred(assessor: Assessor, settings: ApprovedSettings, status: Status) -> Iterator[str]:
     """Yield the revisions that must not be a standby. One that is loaded stays unless refused."""
-    fallback = assessor.spec.fallback
-    if fallback is None or not fallback.previous:
-        return
     former = (status.stable, status.previous, status.standby, *status.promoted)
     for revision in dict.fromkeys(filter(None, former)):
-        clearance = assessor.assess_served(revision, is_desired=False)
+        clearance = assessor.assess_served(revision.digest, settings.list_policy_digests(revision))
         is_kept = revision in status.routing.revisions and not clearance.is_refused
-        if not (is_kept or (clearance.may_load and clearance.is_approved)):
+        if not (is_kept or clearance.is_cleared):
             yield revision.name
 
 

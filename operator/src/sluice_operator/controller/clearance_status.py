@@ -11,6 +11,7 @@ from sluice_core.api.status import (
     GovernanceStatus,
     ReleaseStatus,
     RequirementStatus,
+    SettingsStatus,
     StableClearanceStatus,
     StableState,
 )
@@ -124,7 +125,7 @@ def record_release(
 ) -> tuple[ReleaseStatus, ...]:
     """Add a stable model that is cleared, and drop the models that cannot return."""
     records = {one.digest: one for one in released}
-    if stable is not None and stable.may_load and stable.is_approved:
+    if stable is not None and stable.is_cleared:
         is_waived = any(one.effect is not Effect.FREEZE for one in stable.unmet)
         record = (find_release(released, stable) if is_waived else None) or ReleaseStatus(
             digest=stable.digest, risk_class=stable.risk_class, override=is_waived
@@ -143,6 +144,25 @@ def list_refusals(approvals: Iterable[ModelApproval], desired: str) -> tuple[App
         key=lambda one: (one.spec.digest == desired, one.created_at, one.metadata.name),
     )
     return tuple(map(_record_decision, refusals[-MAX_REFUSALS:]))
+
+
+def list_declined(known: GovernanceStatus, approvals: Iterable[ModelApproval]) -> tuple[str, ...]:
+    """Return the refusals that were made about a change of settings while it was waiting."""
+    last = known.settings or SettingsStatus()
+
+    def is_about_change(one: ModelApproval) -> bool:
+        if not (last.waiting_since and one.created_at and one.created_at >= last.waiting_since):
+            return False
+        return (one.spec.digest, one.spec.policy_digest) == (known.digest, known.policy_digest)
+
+    refusals = (one for one in approvals if one.spec.decision in REFUSALS)
+    names = (one.metadata.name for one in refusals if is_about_change(one))
+    return tuple(dict.fromkeys((*last.declined, *names)))[-MAX_REFUSALS:]
+
+
+def format_waiting_change(fields: Iterable[str]) -> str:
+    """Describe a change of the stable model's settings that is not in effect."""
+    return f"the change to {', '.join(fields)} waits for clearance, and is not in effect"
 
 
 def _list_grants(
@@ -192,12 +212,19 @@ def restore_decision(target: str, decision: ApprovalStatus) -> ModelApproval | N
 
 
 def build_approved_condition(
-    desired: Clearance, stable: StableClearanceStatus | None, *, is_stable: bool
+    desired: Clearance,
+    stable: StableClearanceStatus | None,
+    waiting: Sequence[str],
+    *,
+    is_stable: bool,
 ) -> Condition:
     """Return a condition that is true only if both the stable and the desired model are cleared."""
     holds, reason, message = _describe(desired)
+    if waiting:
+        reason = "ChangeWaiting" if reason == "RequirementsUnmet" else reason
+        message = f"{format_waiting_change(waiting)}. {message}"
     if stable and stable.state in {StableState.LAPSED, StableState.UNAPPROVED}:
-        rest = "" if is_stable else f". The desired model: {message}"
+        rest = "" if is_stable and not waiting else f". The desired model: {message}"
         message = f"the stable model serves without clearance: {stable.message}{rest}"
         holds, reason = False, f"Stable{stable.state}"
     elif stable and stable.state == StableState.OVERRIDDEN and holds:

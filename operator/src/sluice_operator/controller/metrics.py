@@ -82,7 +82,7 @@ class Deployments(Collector):
         yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from _collect_governance(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from collect_autoscaling(
-            (key, state.wanted.spec, state.status)
+            (key, state.governed.enforce(state.wanted.spec), state.status)
             for key, state in sorted(self.known().items())
             if state.wanted
         )
@@ -121,10 +121,12 @@ def _collect_governance(states: Iterable[tuple[Key, DeploymentState]]) -> Iterat
     )
     for key, state in states:
         governed, held = state.governed, state.status.waiting
-        if held and governed.clearance:
+        settings = governed.status and governed.status.settings
+        since = held.since if held else settings and settings.waiting_since
+        if since and governed.clearance:
             is_frozen = {one.name for one in governed.clearance.unmet} == {"Freeze"}
             reason = "Frozen" if is_frozen else "RequirementsUnmet"
-            waiting.add_metric((*key, reason), held.since.timestamp())
+            waiting.add_metric((*key, reason), since.timestamp())
         if governed.status and governed.status.stable:
             stable.add_metric((*key, governed.status.stable.state), 1)
     yield from (waiting, stable)

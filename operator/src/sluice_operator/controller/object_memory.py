@@ -195,7 +195,7 @@ class ObjectMemory(Memory):
             versions=tuple(
                 body["metadata"]["resourceVersion"] for owned in watched for body in owned
             ),
-            basis=self.state.wanted.basis if self.state.wanted else None,
+            basis=(self.state.wanted and self.state.wanted.basis, self.state.governed.settings),
             sizes=read_sizes(self.store.all(SELDON_SERVER), namespace),
             objects=objects,
         )

@@ -58,6 +58,7 @@ from sluice_operator.message import Message, get_code
 from sluice_operator.notifications.outbox import restore_notifications
 from sluice_operator.registry.follow import remember_pinned
 from sluice_operator.registry.sync import RegistrySync
+from sluice_operator.rollout.acceptance import list_trade_offs
 from sluice_operator.rollout.conditions import (
     Condition,
     build_correction_events,
@@ -230,8 +231,8 @@ class Reconciler:
         state.wanted = resolve_desired_spec(
             body, self._deps.store, state.status, state.wanted, state.kept
         )
-        self._deps.audit.observe(body, state)
         spec = self._read_external(key, state, body, state.wanted.spec, problems)
+        self._deps.audit.observe(body, state)
         if not is_deleted(body) and _is_name_taken(state):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_NAME)
         if spec is None and not is_deleted(body):
@@ -260,12 +261,13 @@ class Reconciler:
         resolved = registry.report(key, spec, state.saved, resolved)
         known = state.registry = resolved.known
         is_reported = registry.writes_back and _uses_registry(spec, state.status)
+        governed = state.governed = self._clearances.observe(
+            key, resolved.spec or spec, state.status, state.governed, deps.clock()
+        )
+        spec, body = governed.enforce(resolved.spec or spec), _show_settings(body, governed)
         backend, moving = deps.backend(body, spec, state.status.routing)
         conditions = resolved.conditions + moving + deps.gateway(body, spec) + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
-        governed = state.governed = self._clearances.observe(
-            key, resolved.spec or spec, state.status, state.governed.status, deps.clock()
-        )
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
         state.external = ExternalStatus(
             conditions=conditions + reports,
@@ -277,7 +279,7 @@ class Reconciler:
             alias_error=resolved.error,
         )
         problems += (one.message for one in conditions if one.status is False)
-        return resolved.spec
+        return spec if resolved.spec else None
 
     def _wait(self, state: DeploymentState, body: Object, spec: Spec, message: str) -> float:
         """Report why the deployment is waiting, and return the seconds until the next pass.
@@ -323,6 +325,7 @@ class Reconciler:
         refused = reconcile(desired, memory, clients).refused
         if memory.result.after.phase is Phase.ROLLING_BACK is not memory.result.before.phase:
             self._urgent.confirm(key)
+        _note_findings(state, memory.result)
         if memory.unwritten:
             problems.append(memory.unwritten)
         if memory.inputs == state.settled:
@@ -492,6 +495,13 @@ def is_active(state: DeploymentState) -> bool:
     return state.status.phase not in IDLE_PHASES
 
 
+def _show_settings(body: Object, governed: Governed) -> Object:
+    """Return the object with the settings of this pass, which are not stored yet."""
+    settings = governed.status and governed.status.settings
+    governance = {"settings": settings.to_dict()} if settings else {}
+    return {**body, "status": {**(body.get("status") or {}), "governance": governance}}
+
+
 def _is_name_taken(state: DeploymentState) -> bool:
     return any(one.reason == NAME_TAKEN for one in state.external.conditions)
 
@@ -500,6 +510,14 @@ def _uses_registry(spec: Spec, status: Status) -> bool:
     revisions = *status.routing.revisions, *(attempt.revision for attempt in status.history)
     uris = spec.model.uri, *(revision.uri for revision in revisions)
     return any(uri.startswith(REGISTRY_PREFIX) for uri in uris)
+
+
+def _note_findings(state: DeploymentState, done: ReconcileResult) -> None:
+    """Remember the open trade-offs. After a change, the next pass assesses them at once."""
+    if (governed := state.governed).clearance:
+        findings = list_trade_offs(done.spec, done.after)
+        due = governed.due if findings == (governed.findings or ()) else done.seen.now
+        state.governed = replace(governed, findings=findings, due=due)
 
 
 def _note_answer(memory: ObjectMemory, refused: SluiceError | None) -> None:

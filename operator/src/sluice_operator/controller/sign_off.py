@@ -28,7 +28,11 @@ def read_sign_off(
         return None
     if not status.candidate.digest:
         return _UNPINNED
-    digests = status.candidate.digest, compute_policy_digest(spec)
+    clearance = state.governed.clearance
+    digests = (
+        status.candidate.digest,
+        clearance.policy_digest if clearance else compute_policy_digest(spec),
+    )
     listed = clearances.list_decisions(key, state.governed.status)
     by_testers = (one for one in listed if one.spec.role is ApprovalRole.TESTER)
     decisions = Decisions.select(by_testers, key[1], digests, now)

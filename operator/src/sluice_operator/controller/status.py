@@ -16,6 +16,7 @@ from sluice_core.types import Observation, Revision, ServingStatus, Verdict
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
+from sluice_operator.controller.clearance_status import format_waiting_change
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
@@ -102,6 +103,9 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
+        governance = self.external.governance
+        if governance and governance.settings and (waiting := governance.settings.waiting):
+            message = format_message(f"{message}; {format_waiting_change(waiting)}")
         gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:

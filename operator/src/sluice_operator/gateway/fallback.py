@@ -52,7 +52,7 @@ def build_filters() -> list[Json]:
 def build_route_config(
     deployment: str,
     fallback: Fallback | None,
-    outputs: Outputs | None,
+    outputs: Outputs | str | None,
     revisions: Sequence[str],
     *,
     seldon_cluster: str = "",
@@ -60,12 +60,14 @@ def build_route_config(
     """Return the `typed_per_filter_config` for a deployment's routes, which may be empty.
 
     Fallback requests use `seldon_cluster` if set, and otherwise each revision's
-    `format_cluster_name`.
+    `format_cluster_name`. A text in `outputs` is `SettingsStatus.outputs_by_revision`.
     """
     if fallback is None and outputs is None:
         return {}
     context: Json = {"deployment": deployment}
-    if outputs is not None:
+    if isinstance(outputs, str):
+        context["outputs"] = outputs
+    elif outputs is not None:
         context["outputs"] = json.dumps(outputs.to_dict(), separators=(",", ":"))
     if fallback is not None:
         context["fallback"] = _build_fallback(fallback, revisions, seldon_cluster)

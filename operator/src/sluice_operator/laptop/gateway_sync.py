@@ -7,6 +7,7 @@ from pathlib import Path
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
+from sluice_core.governance.settings import get_settings_status
 from sluice_kube.resources import Object, name_of, namespace_of
 
 from sluice_operator.controller.workqueue import Key
@@ -69,7 +70,8 @@ class GatewaySync:
         """Configure the gateway for a deployment. See `Dependencies.gateway`."""
         self._deployments[namespace_of(body), name_of(body)] = body, spec
         policy = resolve_policy(body, spec.access, self._read_tokens, exposed=self._exposed)
-        settings = GatewaySettings(access=policy, fallback=spec.fallback, outputs=spec.outputs)
+        outputs = get_settings_status(body).get("outputsByRevision") or spec.outputs
+        settings = GatewaySettings(access=policy, fallback=spec.fallback, outputs=outputs)
         self._configure(name_of(body), settings)
         return build_access_conditions(policy)
 

@@ -60,7 +60,7 @@ class GatewaySettings:
 
     access: AccessPolicy | None = None
     fallback: Fallback | None = None
-    outputs: Outputs | None = None
+    outputs: Outputs | str | None = None
     fallback_revisions: tuple[str, ...] = ()
     """Filled in by the engine, from the desired traffic."""
     split: users.UserSplit | None = None

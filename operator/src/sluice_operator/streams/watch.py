@@ -20,6 +20,7 @@ from pydantic import ValidationError
 from sluice_core.api.status import StreamStatus
 from sluice_core.api.stream import STREAM_LAGGING, Stream
 from sluice_core.controller.metadata import is_deleted
+from sluice_core.governance.settings import read_serving_spec
 from sluice_core.phase import IDLE_PHASES
 from sluice_core.types import Outage
 from sluice_kube.errors import SluiceError
@@ -219,7 +220,7 @@ class StreamWatch:
             tracked.polled_at, tracked.is_polling = self._clock(), False
 
     def _update(self, key: Key, body: Object, tracked: _Tracked) -> None:
-        stream = Stream.model_validate(body["spec"]["stream"])
+        stream = Stream.model_validate(read_serving_spec(body)["stream"])
         try:
             reading = self._fetch_reports(self._runner.ensure(body, stream), tracked)
         except SluiceError as error:
@@ -289,7 +290,7 @@ def _read_status(body: Object | None) -> Object:
 
 
 def _wants_stream(body: Object | None) -> bool:
-    return body is not None and bool(body.get("spec", {}).get("stream")) and not is_deleted(body)
+    return body is not None and bool(read_serving_spec(body).get("stream")) and not is_deleted(body)
 
 
 def _shows_stream(body: Object) -> bool:

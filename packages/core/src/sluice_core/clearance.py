@@ -65,6 +65,15 @@ class Clearance:
     frozen_until: datetime | None = None
     is_refused: bool = False
     """Whether a rejection stands, or a revocation has not been replaced by a new approval."""
+    approved_trade_offs: tuple[str, ...] | None = None
+    """The findings that a user may accept. None if accepting one needs no approval."""
+    has_open_trade_off: bool = False
+    """Whether the candidate has a finding that is not approved, in this attempt or its last one."""
+
+    @property
+    def is_cleared(self) -> bool:
+        """Whether every requirement is known to be met or is waived, apart from a freeze."""
+        return self.may_load and self.is_approved
 
     @property
     def unmet(self) -> tuple[Requirement, ...]:

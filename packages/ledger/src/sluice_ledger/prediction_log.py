@@ -1,7 +1,7 @@
 """The predictions of a deployment in the order of their arrival, for export to other systems."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from sluice_ledger.monitoring import PAGE_ROWS
@@ -42,6 +42,8 @@ class RequestPart:
     rows: int
     at: float
     """The time of the first prediction, in seconds since the epoch (UTC)."""
+    replaced: Mapping[str, int] = field(default_factory=dict)
+    """How many predictions `spec.outputs` replaced, by the value that the client got."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

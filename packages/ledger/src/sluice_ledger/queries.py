@@ -6,7 +6,7 @@ A query sums the counts that commits have stored after its cursor, along one ind
 """
 
 from abc import ABC, abstractmethod
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from itertools import pairwise
@@ -43,6 +43,7 @@ from sluice_ledger.score import MAX_EDGES, compute_deciles
 from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
 from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
 from sluice_ledger.snapshot import Snapshot
+from sluice_ledger.tags import list_replacements
 from sluice_ledger.ticks import SHOWN_CLASSES, TICK_SECONDS, age_in_ticks, last_matured_tick
 from sluice_ledger.validation import Name
 
@@ -473,13 +474,21 @@ class RequestQuery(Query[RequestParts], name="request"):
         ((namespace,),) = snapshot.select(OWNER, values) or (("",),)
         rows = snapshot.count_request(values | {"qualified": qualify(namespace, self.request)})
         counts, times = Counter[tuple[bool, str]](), dict[tuple[bool, str], float]()
-        for revision, mirrored, count, at in rows:
+        replaced = defaultdict[tuple[bool, str], Counter[str]](Counter)
+        for revision, mirrored, count, at, repeats, tags in rows:
             key = bool(mirrored), revision
+            replaced[key].update(list_replacements(tags) * repeats)
             counts[key] += count
             times[key] = min(at, times.get(key, inf))
         return RequestParts(
             parts=tuple(
-                RequestPart(revision=key[1], mirrored=key[0], rows=counts[key], at=times[key])
+                RequestPart(
+                    revision=key[1],
+                    mirrored=key[0],
+                    rows=counts[key],
+                    at=times[key],
+                    replaced=dict(replaced[key]),
+                )
                 for key in sorted(counts)
             )
         )

@@ -19,6 +19,8 @@ OTHER: Final = "(other)"
 MISSING: Final = "(missing)"
 ABSENT: Final = "(absent)"
 """The request lacked the column, whereas `MISSING` is a null value in it."""
+REPLACED_KEY: Final = "(replaced)"
+"""The key of the tag that holds what a client got instead of the prediction, after a `=`."""
 MAX_SEGMENTS: Final = 22
 """Segments of one column, including `OTHER` and `MISSING`."""
 MAX_COLUMNS: Final = 64

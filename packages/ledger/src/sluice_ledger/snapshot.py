@@ -65,7 +65,10 @@ class Snapshot(ABC):
 
     @abstractmethod
     def count_request(self, values: Values) -> Rows:
-        """Return pieces of each `RequestPart` of a deployment's `request` or `qualified` ID."""
+        """Return pieces of each `RequestPart` of a deployment's `request` or `qualified` ID.
+
+        Each has the revision, `mirrored`, the rows, the time, how often its tags occur, and those.
+        """
 
     @abstractmethod
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:

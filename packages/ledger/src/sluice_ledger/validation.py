@@ -42,8 +42,8 @@ MAX_TEXT_LENGTH = 1024
 MAX_ROW = 2**31 - 1
 MAX_CLASSES = 10_000
 """Maximum classes per revision. The classes of a model with more are not declared to the ledger."""
-MAX_TAGS = 2 * MAX_COLUMNS
-"""A server tags with its own definitions and with those of a candidate."""
+MAX_TAGS = 2 * MAX_COLUMNS + 1
+"""A server tags with its own definitions and with those of a candidate, and marks replacements."""
 MAX_ENTITIES = 256
 MAX_PROBLEMS = 3
 MAX_REASON_LENGTH = 300

@@ -7,6 +7,7 @@ from typing import Self
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.status import GovernanceStatus, ModelDeploymentStatus, RevisionStatus
+from sluice_core.governance.settings import read_serving_spec
 from sluice_core.model_name import format_model
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
@@ -59,7 +60,7 @@ class Deployment:
             namespace=namespace_of(body),
             name=name_of(body),
             uid=body["metadata"]["uid"],
-            spec=Monitor.model_validate(body["spec"].get("monitor") or {}),
+            spec=Monitor.model_validate(read_serving_spec(body).get("monitor") or {}),
             stable=stable,
             previous=status.previous.name if status.previous else "",
             promoted_at=next(promotions, baking_since) or created,

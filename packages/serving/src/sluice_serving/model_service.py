@@ -210,13 +210,15 @@ class ModelService:
             MissedDeadlineError: The gateway's deadline has passed.
         """
         _check_deadline(identity)
-        if not identity.fallback:
-            self._record(identity, rows)
-        answer, marks, problem = rows.answer, [], ""
+        answer, marks, problem, tags = rows.answer, [], "", rows.segments
         if spec := request.headers.get(OUTPUTS_HEADER):
             checked = self.guard.check(answer, spec, counted=not identity.fallback)
             answer, problem = checked.answer, checked.problem
             marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
+            if replacements := checked.tag_replacements():
+                tags = (tags or {}) | replacements
+        if not identity.fallback:
+            self._record(identity, rows, tags)
         outputs = build_outputs(answer, self.predictor.datatype, request.outputs)
         if request.outputs:  # an unknown name is no error, because another revision may have it
             outputs = [one for one in outputs if one.name in request.outputs] or outputs
@@ -241,10 +243,12 @@ class ModelService:
         if self.lookup is not None:
             self.lookup.close()
 
-    def _record(self, identity: RequestIdentity, rows: PredictedRows) -> None:
+    def _record(
+        self, identity: RequestIdentity, rows: PredictedRows, tags: dict[str, list[str]] | None
+    ) -> None:
         mirrored = identity.mirrored or self.settings.mirrored
         answered = AnsweredRequest(
-            *(identity.request_id, mirrored, rows.answer, time.time(), rows.segments),
+            *(identity.request_id, mirrored, rows.answer, time.time(), tags),
             subject=identity.subject,
             row_subjects=rows.subjects,
         )

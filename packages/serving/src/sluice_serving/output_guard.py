@@ -6,9 +6,12 @@ The gateway sends the spec with each request, so a change does not require a mod
 import logging
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
+from itertools import compress
 
 from prometheus_client import Counter, Gauge
-from pydantic import ValidationError
+from pydantic import BaseModel, TypeAdapter, ValidationError
+from sluice_ledger.records import canonical_text
+from sluice_ledger.segments import MAX_SEGMENT_LENGTH, REPLACED_KEY
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import BasePredictor, Predictions
 
@@ -48,6 +51,31 @@ class CheckedAnswer:
     problem: str = ""
     """Why the predictions could not be checked, if that is the case."""
 
+    def tag_replacements(self) -> dict[str, list[str]]:
+        """Return the tags with which the ledger records replacements, if there are any."""
+        if not any(flags := self.marks.get("replaced", ())):
+            return {}
+        values = self.answer.predictions
+        tags = {
+            one: f"={canonical_text(one)}"[:MAX_SEGMENT_LENGTH]
+            for one in set(compress(values, flags))
+        }
+        return {
+            REPLACED_KEY: [
+                tags[one] if flag else "" for one, flag in zip(values, flags, strict=True)
+            ]
+        }
+
+
+class _ByRevision(BaseModel):
+    """The header while revisions were approved with different `spec.outputs`, or without any."""
+
+    revisions: dict[str, OutputSpec | None]
+    default: OutputSpec | None
+
+
+_HEADER: TypeAdapter[OutputSpec | _ByRevision] = TypeAdapter(OutputSpec | _ByRevision)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Policy:
@@ -75,6 +103,8 @@ class OutputGuard:
         and none is replaced.
         """
         policy, rows = self._find_policy(header), len(answer.predictions)
+        if policy is None:
+            return CheckedAnswer(answer=answer)
         if policy.limits is None:
             flags, outcome = [True] * rows, "unchecked"
         else:
@@ -99,9 +129,10 @@ class OutputGuard:
     def _max_share(self) -> Gauge:
         return MAX_SHARE.labels(self._deployment, self._revision)
 
-    def _read_policy(self, header: str) -> _Policy:
+    def _read_policy(self, header: str) -> _Policy | None:
         try:
-            spec = OutputSpec.model_validate_json(header)
+            if (spec := self._select_spec(header)) is None:
+                return None
             limits = self._build_limits(spec)
         except ValidationError:
             problem = (
@@ -115,6 +146,14 @@ class OutputGuard:
         problem = f"spec.outputs cannot be applied to {self._revision}: {problem}"
         logger.warning("%s", problem)
         return _Policy(problem=problem)
+
+    def _select_spec(self, header: str) -> OutputSpec | None:
+        sent = _HEADER.validate_json(header)
+        return (
+            sent
+            if isinstance(sent, OutputSpec)
+            else sent.revisions.get(self._revision, sent.default)
+        )
 
     def _build_limits(self, spec: OutputSpec) -> NumberLimits | ClassLimits:
         if not self._contract.classes:

@@ -12,6 +12,7 @@ from math import ceil
 from typing import Any, NamedTuple, TypeVar
 
 from sluice_ledger.records import canonical_text
+from sluice_ledger.segments import REPLACED_KEY
 
 from sluice_serving.errors import (
     FailedModelError,
@@ -204,7 +205,7 @@ def record_traffic(service: ModelService, batch: RecordBatch, scored: ScoredBatc
 
 def build_document(service: ModelService, batch: RecordBatch, scored: ScoredBatch) -> Any:
     """Return the response. `outputs` is for the client, and `recorded` is for the ledger."""
-    rows: list[int] = []
+    rows, replaced = list[int](), list[str]()
     outputs, recorded, segments = (defaultdict[str, list[Any]](list) for _ in range(3))
     for part, predicted in scored.parts:
         rows += part
@@ -214,10 +215,18 @@ def build_document(service: ModelService, batch: RecordBatch, scored: ScoredBatc
         recorded[CONFIDENCE] += answer.confidences or [None] * len(part)
         if service.subjects.default:
             recorded["subject"] += predicted.subjects or [None] * len(part)
-        for name, values in _list_outputs(service, batch, predicted).items():
+        checked = (
+            service.guard.check(answer, batch.outputs)
+            if batch.outputs
+            else CheckedAnswer(answer=answer)
+        )
+        replaced += checked.tag_replacements().get(REPLACED_KEY) or [""] * len(part)
+        for name, values in _list_outputs(service, checked, predicted).items():
             outputs[name] += values
         for key, names in (predicted.segments or {}).items():
             segments[key] += names
+    if any(replaced):
+        segments[REPLACED_KEY] = replaced
     return {
         "revision": service.settings.revision,
         "rows": rows,
@@ -231,11 +240,8 @@ def build_document(service: ModelService, batch: RecordBatch, scored: ScoredBatc
 
 
 def _list_outputs(
-    service: ModelService, batch: RecordBatch, predicted: PredictedRows
+    service: ModelService, checked: CheckedAnswer, predicted: PredictedRows
 ) -> dict[str, list[Any]]:
-    checked = CheckedAnswer(answer=predicted.answer)
-    if batch.outputs:
-        checked = service.guard.check(predicted.answer, batch.outputs)
     answer = checked.answer
     is_text = service.predictor.datatype == "BYTES"
     outputs: dict[str, list[Any] | None] = {

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from sluice_core.api.outputs import Outputs
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.stream import Stream
+from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 
@@ -62,7 +63,7 @@ class DeploymentWatch:
 
 
 def _parse(body: Object) -> Deployment:
-    spec = body.get("spec", {})
+    spec = read_serving_spec(body)
     return Deployment(
         stream=Stream.model_validate(spec["stream"]) if spec.get("stream") else None,
         status=ModelDeploymentStatus.model_validate(body.get("status") or {}),

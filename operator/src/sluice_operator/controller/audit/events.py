@@ -17,6 +17,7 @@ from sluice_core.api.governance import PolicySpec
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import generation
+from sluice_core.governance.settings import list_changes, select_settings
 from sluice_core.phase import IDLE_PHASES
 from sluice_core.text import format_message
 from sluice_core.types import Revision
@@ -24,6 +25,7 @@ from sluice_kube.interface import Plain
 from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, derive_event_id
 
+from sluice_operator.controller.clearance import Governed
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.message import get_code
 from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Status
@@ -35,19 +37,29 @@ _REFUSALS: Final = frozenset({ApprovalDecision.REJECT, ApprovalDecision.REVOKE})
 _GATE_FIELDS: Final = ("name", "role", "metric", "verdict", "samples", "message")
 
 
-def build_deployment_event(body: Object, spec: Spec, now: datetime) -> AuditEvent:
-    """Return the spec in effect, with its owner, purpose and declared risk class."""
-    plain, uid = spec.to_dict(), body["metadata"]["uid"]
+def build_deployment_event(
+    body: Object, spec: Spec, governed: Governed, now: datetime
+) -> AuditEvent:
+    """Return the spec in effect with its owner, purpose and class, and the changes that wait."""
+    plain, uid = governed.enforce(spec).to_dict(), body["metadata"]["uid"]
     plain["model"]["uri"] = hide_passwords(spec.model.uri)
     data = {"uid": uid, "generation": generation(body), **plain.get("governance", {})}
+    held: Plain = {}
+    if governed.status and (settings := governed.status.settings):
+        requested = select_settings(spec.to_dict())
+        changes = list_changes(select_settings(plain), requested)
+        held["requested"] = {path: requested.get(path) for path in changes}
+        if settings.outputs_by_revision:
+            held["revisionOutputs"] = json.loads(settings.outputs_by_revision)["revisions"]
+    state = plain | {key: one for key, one in held.items() if one}
     return AuditEvent(
-        id=derive_event_id(uid, generation(body), json.dumps(plain, sort_keys=True)),
+        id=derive_event_id(uid, generation(body), json.dumps(state, sort_keys=True)),
         time=now,
         kind=AuditKind.DEPLOYMENT,
         actor=OPERATOR,
         deployment=name_of(body),
         digest=spec.model.digest,
-        data=data | {"spec": plain},
+        data=data | held | {"spec": plain},
     )
 
 
@@ -66,6 +78,8 @@ def build_deletion_event(name: str, uid: str, now: datetime) -> AuditEvent:
 def build_clearance_event(name: str, governance: Plain, now: datetime) -> AuditEvent:
     """Return `status.governance`. A message that only counts time does not change the ID."""
     data = {key: value for key, value in governance.items() if key != "refusals"}
+    if settings := data.get("settings"):  # the values are in the entries of kind `deployment`
+        data["settings"] = {key: settings.get(key) for key in ("waiting", "declined", "riskClass")}
     return AuditEvent(
         id=derive_event_id(json.dumps(_omit_messages(data), sort_keys=True)),
         time=now,

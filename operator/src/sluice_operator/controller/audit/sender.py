@@ -57,7 +57,7 @@ class AuditSender:
 
     def read(self, query: AuditQuery) -> list[AuditEntry]:
         """Return the namespace's entries that match a query."""
-        return list(list_entries(self._connect(), replace(query, namespace=self._namespace)))
+        return list(list_entries(self.connect(), replace(query, namespace=self._namespace)))
 
     def mark_end(self) -> None:
         """Remember the namespace's newest entry, for `has_lost_mark`."""
@@ -68,7 +68,7 @@ class AuditSender:
         if (mark := self.mark) is None:
             return False
         query = AuditQuery(namespace=self._namespace, limit=1)
-        found = self._connect().read_audit(query, mark.sequence).entries
+        found = self.connect().read_audit(query, mark.sequence).entries
         if found and (found[0].id, found[0].arrived) == (mark.id, mark.arrived):
             return False
         self.mark = None
@@ -90,6 +90,11 @@ class AuditSender:
                     build_deletion_event(name, entry.data.get("uid", ""), now),
                 )
         return events
+
+    def list_last_clearances(self) -> list[Recorded]:
+        """Return the last clearance of each deployment that `find_missed` has seen in the log."""
+        names = [name for kind, name in self._latest if kind == AuditKind.DEPLOYMENT]
+        return [one for name in names if (one := self._find_latest(AuditKind.CLEARANCE, name))]
 
     def send(self, events: Sequence[AuditEvent]) -> None:
         """Append events in one transaction, with a gap wherever traffic changes are missing."""
@@ -113,9 +118,10 @@ class AuditSender:
 
     def _append(self, events: Sequence[AuditEvent]) -> None:
         if events:
-            self._connect().append_audit([replace(e, namespace=self._namespace) for e in events])
+            self.connect().append_audit([replace(e, namespace=self._namespace) for e in events])
 
-    def _connect(self) -> Ledger:
+    def connect(self) -> Ledger:
+        """Return the connection, and open it if necessary."""
         self._ledger = self._ledger or self._open_ledger(self._namespace)
         return self._ledger
 

@@ -31,6 +31,7 @@ from sluice_ledger.errors import LedgerError
 
 from sluice_operator.controller.audit import events
 from sluice_operator.controller.audit.sender import AuditSender, OpenLedger, Recorded
+from sluice_operator.controller.audit.trainer_index import TrainerIndex
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
@@ -76,11 +77,19 @@ class _Lane:
     """The UIDs of the ModelApprovals that the log has."""
     refusals: dict[str, dict[str, Object]] = field(default_factory=dict)
     """Rejections and revocations, by deployment and UID."""
+    classes: dict[str, str] = field(default_factory=dict)
+    """The last declared risk class that was in effect, by deployment."""
+    trainers: TrainerIndex = field(default_factory=TrainerIndex)
     is_governed: bool = False
     is_caught_up: bool = False
     problem: str = NOT_READ
     failures: int = 0
     busy_since: float | None = None
+
+    def remember_class(self, event: Recorded) -> None:
+        declared = event.data.get("settings", {}).get("riskClass", "")
+        if declared or event.data.get("stable"):
+            self.classes[event.deployment] = declared
 
     def remember_decision(self, event: Recorded) -> None:
         self.approvals.add(event.id)
@@ -141,6 +150,16 @@ class AuditWriter:
             lane = self._lanes.get(key[0])
             return tuple(lane.refusals.get(key[1], {}).values()) if lane else ()
 
+    def find_trainers(self, key: Key, digest: str) -> tuple[str, ...] | None:
+        """Return who trained or imported a package, or None before the log has been read."""
+        with self._lock:
+            return self._find_lane(key[0]).trainers.find(digest) if self._sources else ()
+
+    def find_risk_class(self, key: Key) -> str:
+        """Return the last class that was in effect for this name, even before a deletion."""
+        with self._lock:
+            return lane.classes.get(key[1], "") if (lane := self._lanes.get(key[0])) else ""
+
     def lead(self, namespaces: Iterable[str]) -> None:
         """Start recording. These namespaces are compared with the log even if they are empty."""
         with self._lock:
@@ -171,6 +190,9 @@ class AuditWriter:
                 *(events.build_action_event(*one) for one in actions),
                 *_list_changes(seen, body, state, now),
             ]
+            for event in changes:
+                if event.kind is AuditKind.CLEARANCE:
+                    lane.remember_class(event)
             if changes:
                 self._add(namespace, changes)
 
@@ -253,7 +275,7 @@ class AuditWriter:
             if (lane := self._lanes.get(key[0])) is not None:
                 lane.busy_since = self._clock()
         if lane is not None:
-            problem, known = "", len(lane.approvals)
+            problem, known = "", (len(lane.approvals), lane.trainers.version)
             try:
                 self._deliver(key[0], lane)
             except (LedgerError, SluiceError) as error:
@@ -263,13 +285,15 @@ class AuditWriter:
                 problem = format_message(repr(error))
             if problem:
                 lane.sender.close()
-            self._finish_round(key[0], lane, problem, has_news=len(lane.approvals) > known)
+            has_news = (len(lane.approvals), lane.trainers.version) != known
+            self._finish_round(key[0], lane, problem, has_news=has_news)
         self._queue.done(key)
 
     def _deliver(self, namespace: str, lane: _Lane) -> None:
         if lane.is_governed and lane.sender.has_lost_mark():  # also checks that the log responds
             with self._lock:
                 lane.approvals.clear()
+                lane.trainers.rewind()
                 lane.problem = NOT_READ
                 _start_over(lane)
         if not lane.is_caught_up:
@@ -277,6 +301,8 @@ class AuditWriter:
         with self._lock:
             batch = lane.pending[:MAX_BATCH]
         lane.sender.send(batch)
+        if lane.is_governed:  # before the batch's approvals count
+            lane.trainers.update(lane.sender.connect())
         with self._lock:
             del lane.pending[: len(batch)]
             for event in batch:
@@ -290,7 +316,11 @@ class AuditWriter:
         store, now = self._sources.store, self._sources.now()
         decisions = lane.sender.read(AuditQuery(kinds=_DECISIONS))
         missed = lane.sender.find_missed(self._sources.cluster, store, now)
+        clearances = lane.sender.list_last_clearances() if lane.is_governed else ()
         with self._lock:
+            for entry in clearances:
+                if entry.deployment not in lane.classes:
+                    lane.remember_class(entry)
             for entry in decisions:
                 lane.remember_decision(entry)
             lane.pending += (
@@ -353,13 +383,15 @@ def _list_states(
 ) -> Iterator[AuditEvent]:
     """Yield the spec and the clearance if they have changed."""
     name, wanted = name_of(body), state.wanted
-    basis = "deleted" if is_deleted(body) else wanted and (wanted.basis, wanted.is_frozen)
+    governed = state.governed
+    settings = governed.settings, governed.status and governed.status.settings
+    basis = "deleted" if is_deleted(body) else wanted and (wanted.basis, wanted.is_frozen, settings)
     if basis != seen.spec and wanted is not None:
         seen.spec = basis
         yield (
             events.build_deletion_event(name, seen.uid, now)
             if is_deleted(body)
-            else events.build_deployment_event(body, wanted.spec, now)
+            else events.build_deployment_event(body, wanted.spec, governed, now)
         )
     governance = state.known.get("governance") or {}
     if governance != seen.governance:

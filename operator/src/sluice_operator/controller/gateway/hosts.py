@@ -10,6 +10,7 @@ from sluice_core.api.backends import CAPABILITIES, BackendType, Capability
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.outputs import Outputs
 from sluice_core.errors import SpecError
+from sluice_core.governance.settings import get_settings_status, read_serving_spec
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
@@ -182,13 +183,15 @@ class HostReader:
 
 def select_fields(body: Object) -> Plain:
     """Return the fields of a spec that the gateway implements."""
-    spec = body.get("spec") or {}
-    return {key: spec[key] for key in ("access", "fallback", "outputs") if key in spec}
+    spec = read_serving_spec(body)
+    fields = {key: spec[key] for key in ("access", "fallback", "outputs") if key in spec}
+    by_revision = get_settings_status(body).get("outputsByRevision")
+    return fields | ({"outputsByRevision": by_revision} if by_revision else {})
 
 
 def passes_gateway(body: Object) -> bool:
     """Return whether the backend of a deployment gets its requests through the gateway."""
-    backend = (body.get("spec") or {}).get("backend", {}).get("type", BackendType.SELDON_V2)
+    backend = read_serving_spec(body).get("backend", {}).get("type", BackendType.SELDON_V2)
     return backend in CAPABILITIES[Capability.GATEWAY]
 
 
@@ -214,4 +217,6 @@ def _build_answers(
     except ValidationError as error:
         reason = error.errors()[0]["msg"]
         return {}, f"spec.{error.title.lower()}: {reason}; correct the ModelDeployment"
-    return build_route_config(name, fallback, outputs, revisions, seldon_cluster=cluster), ""
+    return build_route_config(
+        name, fallback, fields.get("outputsByRevision", outputs), revisions, seldon_cluster=cluster
+    ), ""

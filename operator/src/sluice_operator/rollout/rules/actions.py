@@ -10,6 +10,7 @@ from sluice_core.types import Action, ActionVerb, Event, Observation, Revision
 
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.message import Message
+from sluice_operator.rollout.acceptance import lacks_approval
 from sluice_operator.rollout.concerns import (
     accept_concerns,
     find_concerns,
@@ -60,6 +61,13 @@ def apply_user_action(spec: Spec, status: Status, seen: Observation) -> RuleResu
     handle = _ignore_other_step if _is_for_other_step(status, action) else _HANDLERS[action.verb]
     is_held = status.interruption is not None and action.verb in ENDS_STEP - {ActionVerb.RESUME}
     result = (None if is_held else handle(spec, status, action, seen)) or ignored
+    if lacks_approval(status, result.status, action, seen.clearance):
+        text = (
+            "is not permitted yet: a trade-off needs the same approvals as the model; see"
+            f" `sluice approvals {status.deployment}`"
+        )
+        why = Message("TradeOffUnapproved", text)
+        result = RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     skipped = tuple(build_ignored_event(one, seen, format_superseded(action)) for one in late)
     return replace(result, events=(*skipped, *result.events))
 

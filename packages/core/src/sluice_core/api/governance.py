@@ -37,6 +37,15 @@ class RiskClass(StrEnum):
         return tuple(RiskClass).index(self)
 
 
+class FeatureSource(ApiModel):
+    """A source that may replace the one from which a feature view is filled."""
+
+    view: Annotated[str, Field(min_length=1, max_length=256)]
+    """Name of the view."""
+    source: Annotated[str, Field(min_length=1, max_length=4096)]
+    """The source, as `sluice features fill` names it when it refuses the change."""
+
+
 class Governance(ApiModel):
     """Who is accountable for a deployment, and for what it is used."""
 
@@ -46,6 +55,8 @@ class Governance(ApiModel):
     """The intended use of the model."""
     risk_class: RiskClass | None = None
     """Raises the class above the policy's `minimumClass`. A lower value has no effect."""
+    feature_sources: tuple[FeatureSource, ...] | None = Field(default=None, max_length=32)
+    """Other sources for the model's feature views, which a fill accepts once they are approved."""
 
 
 class ApprovalCounts(ApiModel):
@@ -85,6 +96,8 @@ class ClassOverrides(ApiModel):
     """Whether the rollout must enforce a gate on prediction quality."""
     approvals: ApprovalCounts | None = None
     """Required approvals by role."""
+    independent_validator: bool | None = None
+    """Whether a person who trained or imported the model is excluded as its Validator."""
     approval_lifetime: Duration | None = None
     """How long an approval is valid. 0s means that it does not expire."""
     stage: StageRequirement | None = None
@@ -115,6 +128,7 @@ class ClassRequirements:
     quality_gate: bool = False
     approvals: Mapping[ApprovalRole, int]
     """Only roles that need at least one approval."""
+    independent_validator: bool = False
     distinct_people: int = 0
     """The minimum number of different approvers. A policy cannot change it."""
     approval_lifetime: timedelta | None = None
@@ -126,6 +140,7 @@ _MEDIUM = ClassRequirements(
     acceptance=True,
     signature=True,
     approvals={ApprovalRole.OWNER: 1, ApprovalRole.VALIDATOR: 1},
+    independent_validator=True,
     distinct_people=2,
 )
 DEFAULT_CLASSES: Mapping[RiskClass, ClassRequirements] = MappingProxyType(
@@ -148,7 +163,14 @@ DEFAULT_CLASSES: Mapping[RiskClass, ClassRequirements] = MappingProxyType(
 def _combine(own: ClassRequirements, minimum: ClassRequirements) -> ClassRequirements:
     """Return the stricter value of each requirement."""
     both = own, minimum
-    flags = ("owner", "acceptance", "fairness", "signature", "quality_gate")
+    flags = (
+        "owner",
+        "acceptance",
+        "fairness",
+        "signature",
+        "quality_gate",
+        "independent_validator",
+    )
     counts = {role: max(one.approvals.get(role, 0) for one in both) for role in ApprovalRole}
     stages = [one.stage for one in both if one.stage]
     changes: dict[str, Any] = {name: any(getattr(one, name) for one in both) for name in flags}

@@ -25,6 +25,7 @@ Instant = AwareDatetime
 Text = Annotated[str, _clip(_TEXT), Field(max_length=_TEXT)]
 Line = Annotated[str, _clip(_LINE), Field(max_length=_LINE)]
 Word = Annotated[str, _clip(_WORD), Field(max_length=_WORD)]
+JsonText = Annotated[str, Field(max_length=1_000_000)]
 Count = Annotated[int, Field(ge=0)]
 Percent = Annotated[int, Field(ge=0, le=100)]
 
@@ -496,6 +497,69 @@ class WaitingStatus(StatusModel):
     """When the wait began."""
 
 
+class RevisionSettingsStatus(StatusModel):
+    """The governed settings with which one revision was cleared."""
+
+    revision: Word = ""
+    """Name of the revision."""
+    policy_digest: Word = ""
+    """Digest of the rollout policy that they belong to, if it is known."""
+    values: JsonText = "{}"
+    """The values by field, as JSON. A former stable revision keeps `outputs` and `fallback`."""
+
+
+class SettingsStatus(StatusModel):
+    """The governed settings that are in effect. They differ from the spec while a change waits."""
+
+    waiting: tuple[Word, ...] = Field(default=(), max_length=64)
+    """The fields whose change waits for approval while the spec names the stable model."""
+    waiting_since: Instant | None = None
+    """When that change was first seen."""
+    declined: tuple[Line, ...] = Field(default=(), max_length=200)
+    """The rejections and revocations that are about such a change, and not about the model."""
+    risk_class: Word = ""
+    """The declared class, which applies until a lower one is approved."""
+    in_effect: JsonText = ""
+    """The values by field that gateways, streams and the monitor use, as JSON."""
+    outputs_by_revision: JsonText = ""
+    """The `outputs` of each loaded revision as JSON, if they differ."""
+    stable: Word = ""
+    """The revision that was stable when these settings were chosen."""
+    revisions: tuple[RevisionSettingsStatus, ...] = Field(default=(), max_length=64)
+    """The settings of each revision that runs or can return."""
+
+
+class RebindingStatus(StatusModel):
+    """Approvals from version 0.2.0, whose policy digest covered fewer fields."""
+
+    policy_digest: Word = ""
+    """The digest that the same spec had after the upgrade, under which they count."""
+    approvals: tuple[Line, ...] = Field(default=(), max_length=256)
+    """Their names."""
+
+
+class TradeOffStatus(StatusModel):
+    """Findings of gates. Accepting them needs the same approvals as the model."""
+
+    findings: tuple[Line, ...] = Field(default=(), max_length=64)
+    """Each is `GATE/CONCERN`, or `VerdictOverturned` for late labels after a promotion."""
+    attempt: Count = 0
+    """The attempt in which they were found."""
+    digest: Word = ""
+    """Digest of the model package."""
+    policy_digest: Word = ""
+    """The value for `policyDigest` of a ModelApproval that is about these findings."""
+    state: Word = ""
+    """Waiting, Approved, or Ended while the model has no rollout."""
+    requirements: tuple[RequirementStatus, ...] = Field(default=(), max_length=32)
+    """The required approvals, and whether each is given."""
+    approvers: tuple[ApprovalStatus, ...] = Field(default=(), max_length=64)
+    """The approvals that count."""
+    override: ApprovalStatus | None = None
+    """The emergency override that is in effect."""
+
+
+MAX_TRAINERS = 64
 MAX_REFUSALS = 200
 """Rejections and revocations in the status of one deployment."""
 
@@ -529,6 +593,14 @@ class GovernanceStatus(StatusModel):
     """The clearance of the stable model."""
     released: tuple[ReleaseStatus, ...] = Field(default=(), max_length=64)
     """The current and former stable models that were cleared."""
+    trainers: tuple[Line, ...] = Field(default=(), max_length=MAX_TRAINERS)
+    """The people who trained or imported the model, according to the audit log."""
+    settings: SettingsStatus | None = None
+    """The settings that are in effect, and the changes that wait for approval."""
+    trade_off: TradeOffStatus | None = None
+    """The latest findings of gates that no user has accepted."""
+    rebinding: RebindingStatus | None = None
+    """Approvals that an upgrade has bound to another policy digest."""
 
 
 class ModelDeploymentStatus(StatusModel):

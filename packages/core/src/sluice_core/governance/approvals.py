@@ -23,9 +23,26 @@ _MAX_REASON = 200
 _Seat = tuple[ApprovalRole, int]
 
 
+def needs_approvals(requirements: Iterable[str]) -> bool:
+    """Return whether one of these requirements is an approval by a person."""
+    return not (APPROVAL_REQUIREMENTS - {NO_REJECTION}).isdisjoint(requirements)
+
+
 def identify_person(name: str) -> str:
     """Return one form for the names that differ only in letter case or surrounding spaces."""
     return unicodedata.normalize("NFKC", name).strip().casefold()
+
+
+def find_self_validations(
+    approvals: Iterable[ModelApproval], trainers: Iterable[str]
+) -> frozenset[str]:
+    """Return the names of the decisions that these people made in the role Validator."""
+    people = set(map(identify_person, trainers))
+    return frozenset(
+        one.metadata.name
+        for one in approvals
+        if one.spec.role is ApprovalRole.VALIDATOR and identify_person(one.spec.by) in people
+    )
 
 
 def get_sequence(approval: ModelApproval) -> int | None:
@@ -43,6 +60,8 @@ class Decisions:
     items: tuple[ModelApproval, ...]
     now: datetime
     approve_flags: str = ""
+    by_trainers: frozenset[str] = frozenset()
+    """The names of the approvals that are not independent."""
 
     @classmethod
     def select(
@@ -102,7 +121,7 @@ class Decisions:
 
     def count(self, needs: ClassRequirements) -> tuple[list[Requirement], tuple[Approval, ...]]:
         """Return the requirements on approvals, and the approvals that count towards them."""
-        valid, void = self._sort_approvals(needs.approval_lifetime)
+        valid, void = self._sort_approvals(needs)
         seats = _fill_seats(valid, needs.approvals)
         people = {identify_person(one.by): one for one in seats.values()}
         for one in valid:
@@ -130,13 +149,16 @@ class Decisions:
                 yield self.items[index], self.items[index + 1 :]
 
     def _sort_approvals(
-        self, lifetime: timedelta | None
+        self, needs: ClassRequirements
     ) -> tuple[list[Approval], dict[str, list[str]]]:
         """Return the valid approvals, longest-lasting first, and by role why others are void."""
         valid, void = list[Approval](), dict[str, list[str]]()
         for one, later in self._list(ApprovalDecision.APPROVE):
-            approval = self._to_approval(one, lifetime)
-            if why := self._explain_void(one, approval, later):
+            approval = self._to_approval(one, needs.approval_lifetime)
+            why = self._explain_void(one, approval, later)
+            if needs.independent_validator and approval.name in self.by_trainers:
+                why = why or "is not independent: that person trained the model"
+            if why:
                 void.setdefault(approval.role, []).append(f"the approval by {approval.by} {why}")
             elif approval.role:
                 valid.append(approval)

@@ -42,6 +42,7 @@ def assess(  # noqa: PLR0913 - independent facts, which every caller must supply
     ledger: LedgerState | None = None,
     policy_digest: str = "",
     approve_flags: str = "",
+    by_trainers: frozenset[str] = frozenset(),
 ) -> Clearance | None:
     """Return what the policy permits for a model, or None if no policy governs the namespace.
 
@@ -58,13 +59,16 @@ def assess(  # noqa: PLR0913 - independent facts, which every caller must supply
         ledger: The state of the ledger. None omits the requirements on it.
         policy_digest: The rollout policy that approvals must be for. Default: that of `spec`.
         approve_flags: The options with which `sluice approve` selects this model, for messages.
+        by_trainers: The result of `find_self_validations`.
     """
     matching = select_policies(policies, namespace)
     if not matching:
         return None
     digests = digest, policy_digest or compute_policy_digest(spec)
     decisions = replace(
-        Decisions.select(approvals, name, digests, now), approve_flags=approve_flags
+        Decisions.select(approvals, name, digests, now),
+        approve_flags=approve_flags,
+        by_trainers=by_trainers,
     )
     rejections = decisions.check_rejections()
     base = Clearance(

@@ -5,27 +5,25 @@ import json
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
-
-UNBOUND_FIELDS = (
-    *("model", "governance", "monitor", "retraining", "access", "autoscaling", "stream"),
-    *("notifications", "suspend", "progressDeadline", "revisionHistoryLimit"),
-)
-"""Fields of the spec that can change without a new approval. Any new field is bound by default."""
+from sluice_core.governance.settings import select_settings, sort_gates
 
 
-def compute_policy_digest(spec: Spec) -> str:
+def compute_policy_digest(spec: Spec, *, is_legacy: bool = False) -> str:
     """Return the digest of the fields that decide how a model is judged and what responds.
 
-    The spec must have its templates merged. Defaults are applied here.
+    The spec must have its templates merged. Defaults are applied here. The legacy digest is that of
+    version 0.2.0, which differs only for a spec with a stream or without a monitor.
     """
-    plain = apply_defaults(spec).to_dict()
-    bound = {name: value for name, value in plain.items() if name not in UNBOUND_FIELDS}
-    bound["gates"].sort(key=lambda gate: gate["name"])
-    governance = plain.get("governance", {})
+    bound = sort_gates(select_settings(apply_defaults(spec).to_dict()))
     bound |= {
         "requirements": sorted(spec.model.requirements),
-        "purpose": governance.get("purpose", ""),
-        "riskClass": governance.get("riskClass", ""),
+        "purpose": bound.pop("governance.purpose", ""),
+        "riskClass": bound.pop("governance.riskClass", ""),
     }
-    text = json.dumps(bound, sort_keys=True, separators=(",", ":"))
+    return hash_json({key: one for key, one in bound.items() if not (is_legacy and "." in key)})
+
+
+def hash_json(value: object) -> str:
+    """Return the digest of a JSON value."""
+    text = json.dumps(value, sort_keys=True, separators=(",", ":"))
     return f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"

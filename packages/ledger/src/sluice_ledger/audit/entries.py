@@ -23,6 +23,8 @@ class AuditKind(StrEnum):
     VERDICT = "verdict"
     TRAFFIC = "traffic"
     """Which revisions serve from this time on."""
+    FEATURES = "features"
+    """A feature view was filled from another source, or without the check of its size."""
     POLICY = "policy"
     OVERRIDE = "override"
     TOKEN = "token"  # noqa: S105 - a kind of entry

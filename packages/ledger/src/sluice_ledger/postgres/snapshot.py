@@ -49,10 +49,10 @@ WHERE deployment = :deployment AND sequence > :cursor AND sequence > 0 AND day >
 ORDER BY sequence LIMIT :most
 """
 _REQUEST = """
-SELECT revision, mirrored, COUNT(*), MIN(at) FROM prediction
+SELECT revision, mirrored, COUNT(*), MIN(at), COUNT(*), segments FROM prediction
 WHERE request_id IN (:request, :qualified) AND deployment = :deployment
 AND day = ANY(CAST(:days AS date[]))
-GROUP BY mirrored, revision
+GROUP BY mirrored, revision, segments
 """
 _LAST_LABEL_PARTITION = """
 SELECT inhrelid::regclass::text, pg_relation_size(inhrelid) / current_setting('block_size')::integer

@@ -29,7 +29,13 @@ from sluice_ledger.server.monitoring_routes import Cursor
 WRITABLE_KINDS: Final[Mapping[Scope, frozenset[AuditKind]]] = {
     Scope.OPERATE: frozenset(AuditKind) - LEDGER_KINDS - {AuditKind.ERASURE},
     Scope.RECORD: frozenset(
-        {AuditKind.TRAINING, AuditKind.REGISTRATION, AuditKind.TOKEN, AuditKind.RESTORE}
+        {
+            AuditKind.TRAINING,
+            AuditKind.REGISTRATION,
+            AuditKind.TOKEN,
+            AuditKind.RESTORE,
+            AuditKind.FEATURES,
+        }
     ),
     Scope.ERASE: frozenset({AuditKind.ERASURE, AuditKind.RESTORE}),
 }

@@ -17,7 +17,7 @@ from sluice_ledger.sqlite.write import unpack_errors
 
 # The unary plus makes SQLite use the index of request IDs.
 _REQUEST = """
-SELECT revision, mirrored, {size}, at FROM {table}
+SELECT revision, mirrored, {size}, at, 1, segments FROM {table} LEFT JOIN {tags} USING (sequence)
 WHERE request_id IN (:request, :qualified) AND +deployment = :deployment
 """
 _ANY = f"SELECT 1 FROM {{}} WHERE {OF_REVISION} AND sequence > :cursor LIMIT 1"  # noqa: S608
@@ -69,8 +69,9 @@ class SqliteSnapshot(Snapshot):
 
     @override
     def count_request(self, values: Values) -> Rows:
-        rows = self.select(_REQUEST.format(size=1, table="prediction"), values)
-        return [*rows, *self.select(_REQUEST.format(size="size", table="block"), values)]
+        rows = self.select(_REQUEST.format(size=1, table="prediction", tags="tag"), values)
+        in_blocks = _REQUEST.format(size="size", table="block", tags="block_tag")
+        return [*rows, *self.select(in_blocks, values)]
 
     @override
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:

@@ -59,7 +59,9 @@ def find_routes(name: str, deployment: Deployment, *, is_stale: bool) -> Routes:
     is_usable = bool(candidate) and not is_stale
     weight = status.traffic.desired_weight if is_usable else 0
     has_failed_over = bool(weight and status.pause and status.pause.reason == "StableAway")
-    outputs = deployment.outputs
+    outputs = orjson.dumps(deployment.outputs.to_dict()).decode() if deployment.outputs else ""
+    if status.governance and status.governance.settings:
+        outputs = status.governance.settings.outputs_by_revision or outputs
     return Routes(
         deployment=name,
         stable=status.stable.name if status.stable else "",
@@ -69,7 +71,7 @@ def find_routes(name: str, deployment: Deployment, *, is_stale: bool) -> Routes:
         epoch=status.traffic.epoch,
         attempt=status.attempt,
         has_failed_over=has_failed_over,
-        outputs="" if outputs is None else orjson.dumps(outputs.to_dict()).decode(),
+        outputs=outputs,
     )
 
 

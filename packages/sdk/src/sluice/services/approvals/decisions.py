@@ -268,6 +268,6 @@ def _shows(body: Object, approval: str) -> bool:
     governance = get_governance(body)
     return any(
         one and one["name"] == approval
-        for part in (governance, governance.get("stable") or {})
+        for part in (governance, governance.get("stable") or {}, governance.get("tradeOff") or {})
         for one in (*part.get("approvers", ()), *part.get("refusals", ()), part.get("override"))
     )

@@ -20,8 +20,8 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
-from sluice_core.governance.approvals import get_sequence
-from sluice_core.governance.policy_digest import UNBOUND_FIELDS
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, get_sequence
+from sluice_core.governance.settings import get_settings_status, select_settings
 from sluice_core.tally import ModelObjective
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import (
@@ -38,6 +38,7 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.objective import choose_objective
 
 from sluice.services.approvals.attach import fetch_attestations, submit
+from sluice.services.approvals.changes import describe_changes, describe_trade_offs
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
 from sluice.services.installation.choice import choose_installation
@@ -48,12 +49,21 @@ from sluice.services.policy.plan import format_step_end
 from sluice.services.rollouts.actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
 from sluice.services.rollouts.status import is_up_to_date, open_rollouts
 from sluice.services.rollouts.verdict_wording import describe_verdicts
-from sluice.services.rollouts.waiting import Model, find_desired
+from sluice.services.rollouts.waiting import Model, find_desired, list_revisions
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})
 """The conditions that the attestations of a package can meet."""
 _SIGN_OFF: Final = "TesterApproval"
-_DESCRIBED: Final = ("strategy", "gates", "gateTemplates", "rollback", "backend", "noDataLimit")
+_DESCRIBED: Final = (
+    "strategy",
+    "gates",
+    "gateTemplates",
+    "rollback",
+    "backend",
+    "noDataLimit",
+    "governance.purpose",
+    "governance.riskClass",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +75,8 @@ class Subject:
     conditions: tuple[Condition, ...]
     override: str = ""
     """The name of the override that is in effect."""
+    findings: tuple[str, ...] = ()
+    """The trade-offs that a decision is about, if it is not about the release."""
 
 
 class Namespace:
@@ -138,8 +150,8 @@ def _warn_if_stale(place: Namespace, bodies: Sequence[Object]) -> None:
 
 
 def _list_subjects(place: Namespace, body: Object) -> list[Subject]:
-    subjects = (_find_stable(body), _find_desired(place, body))
-    return list({one.model.digest: one for one in subjects if one}.values())
+    subjects = (_find_stable(body), _find_desired(place, body), _find_trade_off(body))
+    return list({(one.model.digest, one.policy_digest): one for one in subjects if one}.values())
 
 
 def read_request(
@@ -226,11 +238,48 @@ def read_subject(place: Namespace, name: str, *, stable: bool) -> tuple[Object, 
 
 def find_subject(place: Namespace, body: Object, *, stable: bool) -> Subject | None:
     """Return the desired or the stable model, or None if it has no assessment."""
-    if not stable:
-        return _find_desired(place, body)
-    found, desired = _find_stable(body), get_governance(body)
-    return (
-        _find_desired(place, body) if found and found.model.digest == desired["digest"] else found
+    found, governance = _find_stable(body), get_governance(body)
+    is_same = found and (found.model.digest, found.policy_digest) == (
+        governance["digest"],
+        governance["policyDigest"],
+    )
+    if is_same or not stable:
+        found = _find_desired(place, body)
+    trade_off = _find_trade_off(body)
+    is_next = (
+        found
+        and trade_off
+        and found.model == trade_off.model
+        and all(one.met or one.name not in APPROVAL_REQUIREMENTS for one in found.conditions)
+    )
+    return trade_off if is_next else found
+
+
+def _find_trade_off(body: Object) -> Subject | None:
+    """Return the model whose trade-off needs approvals before a user can accept it."""
+    found = get_governance(body).get("tradeOff") or {}
+    if found.get("state") not in {"Waiting", "Approved"}:
+        return None
+    revisions = (one for one in list_revisions(body) if one.get("digest") == found["digest"])
+    return next(
+        (
+            Subject(
+                model=Model(uri=one["uri"], digest=found["digest"]),
+                policy_digest=found["policyDigest"],
+                conditions=_list_conditions(found),
+                override=(found.get("override") or {}).get("name", ""),
+                findings=tuple(found["findings"]),
+            )
+            for one in revisions
+        ),
+        None,
+    )
+
+
+def _list_conditions(assessed: Object) -> tuple[Condition, ...]:
+    return tuple(
+        Condition(name=one["name"], met=one["met"], message=one["message"])
+        for one in assessed.get("requirements", ())
     )
 
 
@@ -240,10 +289,7 @@ def _find_desired(place: Namespace, body: Object) -> Subject | None:
         return _find_previewed(place, body)
     if model is None or model.digest != governance["digest"]:  # the status is about another spec
         return None
-    conditions = tuple(
-        Condition(name=one["name"], met=one["met"], message=one["message"])
-        for one in governance.get("requirements", ())
-    )
+    conditions = _list_conditions(governance)
     if all(one.name != _SIGN_OFF for one in conditions):  # a preview needs one in every class
         conditions += list_missing_sign_off(body, model.digest)
     return Subject(
@@ -301,6 +347,11 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         for one in place.approvals
         if (one.spec.target, one.spec.digest) == (name, model.digest)
     )
+    spec = _find_spec(place, body, subject)
+    is_change = (
+        bool(get_settings_status(body).get("waiting"))
+        and subject.policy_digest == governance["policyDigest"]
+    )
     stable = None
     if serving and serving != model:
         stable = build_evidence(serving, place.attestations, place.keys)
@@ -312,10 +363,15 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         owner=stated.get("owner", ""),
         purpose=stated.get("purpose", ""),
         model=build_evidence(model, place.attestations, place.keys),
-        is_stable=serving == model,
+        is_stable=serving == model and not is_change,
+        trainers=tuple(governance.get("trainers", ()))
+        if governance.get("digest") == model.digest
+        else None,
+        changes=describe_changes(body, spec) if isinstance(spec, Spec) else {},
+        trade_offs=describe_trade_offs(body, subject.findings),
         stable=stable,
         policy_digest=subject.policy_digest,
-        rollout_policy=_describe_policy(place, body, subject, serving or model),
+        rollout_policy=_describe_policy(place, spec, serving or model, model),
         conditions=subject.conditions,
         override=next((one for one in decisions if one.name == subject.override), None),
         decisions=_add_deleted(decisions, governance, model.digest),
@@ -358,17 +414,24 @@ def _add_deleted(
     return tuple(sorted((*deleted, *live), key=lambda one: one.at or now))
 
 
-def _describe_policy(
-    place: Namespace, body: Object, subject: Subject, stable: Model
-) -> dict[str, str]:
-    """Describe the rollout policy, but only if it is the one that has the digest."""
+def _find_spec(place: Namespace, body: Object, subject: Subject) -> Spec | str:
+    """Return the spec that has the subject's policy digest, or why it cannot be shown."""
     try:
         spec = place.resolve_spec(body)
     except (ForbiddenError, SpecError) as error:
-        return {"not shown": str(error)}
-    if compute_policy_digest(spec) != subject.policy_digest:
-        return {"not shown": "the current spec and its templates have another policy digest"}
-    old, new = (_build_interface(place, one) for one in (stable, subject.model))
+        return str(error)
+    digest = get_governance(body)["policyDigest"] if subject.findings else subject.policy_digest
+    if compute_policy_digest(spec) != digest:
+        return "the current spec and its templates have another policy digest"
+    return spec
+
+
+def _describe_policy(
+    place: Namespace, spec: Spec | str, stable: Model, model: Model
+) -> dict[str, str]:
+    if isinstance(spec, str):
+        return {"not shown": spec}
+    old, new = (_build_interface(place, one) for one in (stable, model))
     objective = choose_objective(old, new, spec.compatibility or Compatibility())
     return dict(_list_settings(spec, objective if old.objective else None))
 
@@ -395,6 +458,6 @@ def _list_settings(spec: Spec, objective: ModelObjective | None) -> Iterator[tup
     if names := ", ".join(gate.name for gate in whole.gates[len(spec.gates) :]):
         more = "" if objective or strategy.ungated else "; stable's objective may add others"
         yield "built-in guardrails", names + more
-    for name, value in spec.to_dict().items():
-        if name not in (*UNBOUND_FIELDS, *_DESCRIBED):
+    for name, value in select_settings(spec.to_dict()).items():
+        if name not in _DESCRIBED:
             yield name, json.dumps(value)

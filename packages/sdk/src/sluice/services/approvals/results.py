@@ -81,13 +81,16 @@ class ApprovalRequest:
         owner: The owner in `spec.governance`.
         purpose: The purpose in `spec.governance`.
         model: The model to decide about.
-        is_stable: Whether that model already serves as the stable model.
+        is_stable: Whether that model already serves as the stable model, with these settings.
         stable: The stable model for comparison, if it is another one.
         policy_digest: The digest of the rollout policy.
         rollout_policy: The steps, gates and settings that have this digest, as text by title.
         conditions: Every condition, as the operator has assessed it.
         override: The emergency override that waives the unmet conditions, if there is one.
         decisions: The earlier decisions about the model, oldest first.
+        trainers: Who trained or imported the model. None if the operator has not looked that up.
+        changes: How the settings differ from those of the stable model, as text by field.
+        trade_offs: The findings of gates, if the decision is about accepting them.
     """
 
     deployment: str
@@ -104,6 +107,9 @@ class ApprovalRequest:
     conditions: tuple[Condition, ...] = field(repr=False)
     override: Decision | None = field(repr=False)
     decisions: tuple[Decision, ...] = field(repr=False)
+    trainers: tuple[str, ...] | None = field(default=None, repr=False)
+    changes: Mapping[str, str] = field(default_factory=dict, repr=False)
+    trade_offs: tuple[str, ...] = field(default=(), repr=False)
 
     @property
     def digest(self) -> str:
@@ -120,6 +126,9 @@ class ApprovalRequest:
         override = self.override
         fields = {
             "model": self.model.uri + (" (stable)" if self.is_stable else ""),
+            "trade-off": "; ".join(self.trade_offs),
+            **{f"change to {path}": text for path, text in self.changes.items()},
+            "trained by": self.format_trainers(),
             "digest": self.digest or "none",
             "policy digest": self.policy_digest,
             "governance": self.policy and f"policy {self.policy}, class {self.risk_class}",
@@ -130,6 +139,10 @@ class ApprovalRequest:
             else "",
         }
         return {title: text for title, text in fields.items() if text}
+
+    def format_trainers(self) -> str:
+        """Name the trainers, or return "" if they were not looked up."""
+        return "" if self.trainers is None else ", ".join(self.trainers) or "not recorded"
 
     def compare(self) -> list[tuple[str, ...]]:
         """Return the evidence of this model beside that of the stable one, with a header row."""
@@ -172,7 +185,8 @@ class ApprovalRequest:
             "Approve",
             "Override",
         }
-        return one.decision + (" (another rollout policy)" if is_void else "")
+        other = " (not for this trade-off)" if self.trade_offs else " (another rollout policy)"
+        return one.decision + (other if is_void else "")
 
     def to_dict(self) -> dict[str, Any]:
         """Return the values as `sluice approvals -o json` prints them."""
@@ -213,7 +227,7 @@ class DecisionResult:
 
 
 HOLDOUT = "hold-out set"
-_VERBATIM = frozenset({"metrics", "facts", "rollout_policy"})
+_VERBATIM = frozenset({"metrics", "facts", "rollout_policy", "changes"})
 """Mappings whose keys are data."""
 
 

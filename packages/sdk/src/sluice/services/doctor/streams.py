@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from sluice_core.api.stream import STREAM_LAGGING
+from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of, namespace_of
 
 from sluice.services.doctor.gateway import KIND
@@ -20,7 +21,9 @@ def check(installation: Installation) -> Iterator[CheckResult]:
     if isinstance(found, Unknown):
         yield RESULT.unknown("streams", found, installation.commands)
         return
-    yield from (_check_stream(one, installation) for one in found if "stream" in one["spec"])
+    yield from (
+        _check_stream(one, installation) for one in found if "stream" in read_serving_spec(one)
+    )
 
 
 def _check_stream(body: Plain, installation: Installation) -> CheckResult:

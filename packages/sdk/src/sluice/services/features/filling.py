@@ -8,7 +8,7 @@ from functools import partial
 
 from sluice_base.text import Text
 from sluice_components.materialize.stage import FillResult, fill_views, require_success
-from sluice_components.materialize.views import OnlineView
+from sluice_components.materialize.views import OnlineView, drop_repeats
 from sluice_features.errors import FeatureError
 from sluice_features.online import OnlineStore
 from sluice_features.online.writer import read_clock
@@ -24,6 +24,7 @@ from sluice.services.features.inventory import (
     take_inventory,
 )
 from sluice.services.features.results import FeatureView, describe_view
+from sluice.services.features.source_changes import review_fill
 from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.home import report_new_home
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
@@ -62,9 +63,8 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
         if views := select_views(found, request.names):
             prepare_store(scope, store)
         views = [replace(view, allow_shrink=request.allow_shrink) for view in views]
-        options = {"replace_source": request.replace_source, "rebuild": request.rebuild}
-        erasures = partial(read_target_erasures, scope.target)
-        for result in fill_views(store, views, at, read_erasures=erasures, **options):
+        for view in drop_repeats(views):
+            result = _fill_and_record(scope, store, view, request, at)
             results.append(result if at is None else _require_replay(result))
             if result.status:
                 yield report_fill(result, found)
@@ -74,6 +74,21 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
     require_success(results, list(unknown))
     if not views:
         warn("neither the project nor a deployed model has feature views, so nothing was filled")
+
+
+def _fill_and_record(
+    scope: Scope, store: OnlineStore, view: OnlineView, request: FillRequest, at: int | None
+) -> FillResult:
+    try:
+        change = review_fill(scope, store, view, replace_source=request.replace_source)
+    except FeatureError as error:
+        return FillResult(view=view, error=error)
+    options = {"replace_source": request.replace_source, "rebuild": request.rebuild}
+    erasures = partial(read_target_erasures, scope.target)
+    (result,) = fill_views(store, [view], at, read_erasures=erasures, **options)
+    if change and result.status:
+        change.record(scope.target)
+    return result
 
 
 def fill_repeatedly(

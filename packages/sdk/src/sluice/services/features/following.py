@@ -34,6 +34,7 @@ from sluice.services.features.inventory import (
     take_inventory,
 )
 from sluice.services.features.results import FeatureView
+from sluice.services.features.source_changes import SourceChange, review_fill
 from sluice.services.features.store_access import open_target_store
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.messages.notices import warn
@@ -150,10 +151,11 @@ class _Followers:
         erasures = partial(read_target_erasures, self._scope.target)
         while not stop.is_set():
             try:
+                change = review_fill(self._scope, self._store, view, replace_source=replace_source)
                 with open_topic_job(
                     self._store, view, replace_source, stop, self._news.put, read_erasures=erasures
                 ) as job:
-                    self._watch(view, job.follow())
+                    self._watch(view, job.follow(), change)
             except InterruptedError:
                 return
             except KNOWN_ERRORS as error:
@@ -166,10 +168,15 @@ class _Followers:
                 self._news.put(error)
                 return
 
-    def _watch(self, view: OnlineView, statuses: Iterator[ViewStatus]) -> None:
+    def _watch(
+        self, view: OnlineView, statuses: Iterator[ViewStatus], change: SourceChange | None
+    ) -> None:
         """Report when the copy is up to date, and then further unreadable or future records."""
         began, skipped, repeat_at = read_clock(), None, 0.0
         for status in statuses:
+            if change:
+                change.record(self._scope.target)
+                change = None
             count = status.stream.skipped if status.stream else 0
             if skipped is None and status.as_of >= began:
                 self._news.put(FillResult(view=view, status=status))

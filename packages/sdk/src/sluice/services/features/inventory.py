@@ -125,6 +125,16 @@ def add_deployments(
                 _add_deployment(found, reader, name, body, only_accepted=only_accepted)
 
 
+def list_served_views(scope: Scope) -> Iterator[tuple[Object, Inventory]]:
+    """Yield each readable deployment with the views of its revisions."""
+    with open_scope_registry(scope) as registry:
+        reader = ModelReader(scope, registry)
+        for name, body in _list_deployments(scope.target).items():
+            if not isinstance(body, DamagedError):
+                _add_deployment(found := Inventory(), reader, name, body, only_accepted=True)
+                yield body, found
+
+
 def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
     if not choose_installation(target).exists():
         return {}

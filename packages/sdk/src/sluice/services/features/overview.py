@@ -8,6 +8,7 @@ from typing import Any, Final
 from sluice_components.materialize.views import OnlineView, drop_repeats
 from sluice_components.predict.job import ModelChoice
 from sluice_core.api.stream import TOPIC_FIELDS
+from sluice_core.governance.settings import read_serving_spec
 from sluice_features.online import ViewStatus
 from sluice_features.online.writer import read_clock
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
@@ -139,12 +140,14 @@ def list_streams(access: Access, namespace: str) -> list[StreamRow]:
     """Return the deployments that have `spec.stream`: lagging ones first, then unknown ones."""
     target = access.select(namespace)
     bodies = access.list_objects(MODEL_DEPLOYMENT, namespace)
-    rows = (_describe_stream(target, body) for body in bodies if body["spec"].get("stream"))
+    rows = (
+        _describe_stream(target, body) for body in bodies if read_serving_spec(body).get("stream")
+    )
     return sorted(rows, key=lambda row: ((True, None, False).index(row.lagging), row.name))
 
 
 def _describe_stream(target: Target, body: Object) -> StreamRow:
-    stream = body["spec"]["stream"]
+    stream = read_serving_spec(body)["stream"]
     topics = {name: stream[name] for name in TOPIC_FIELDS if stream.get(name)}
     row = StreamRow(name=name_of(body), topics=topics)
     try:

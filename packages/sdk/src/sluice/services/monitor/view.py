@@ -9,6 +9,7 @@ from typing import Any
 
 from sluice_core.api.modelmonitor import ColumnStatus, ModelMonitor, MonitorStatus
 from sluice_core.errors import DamagedError, SpecError
+from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
 from sluice_operator.controller.rollouts import Rollouts
@@ -203,7 +204,7 @@ def _suggest(target: Target, name: str, status: MonitorStatus) -> str:
 
 
 def _is_enabled(deployment: Object) -> bool:
-    return bool((deployment["spec"].get("monitor") or {}).get("enabled", True))
+    return bool((read_serving_spec(deployment).get("monitor") or {}).get("enabled", True))
 
 
 def _find_stable(deployment: Object) -> str:

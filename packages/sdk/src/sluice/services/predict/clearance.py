@@ -51,7 +51,7 @@ def _assess_again(objects: KubernetesApi, deployment: Object, now: datetime) -> 
         spec = desired_spec.freeze_spec(spec, status)  # names the running model instead of an alias
     key = namespace_of(deployment), name_of(deployment)
     known = clearance_status.restore_governance(deployment)
-    found = Clearances(store).observe(key, spec, status, known, now)
+    found = Clearances(store).observe(key, spec, status, Governed(status=known), now)
     changes: dict[str, object] = {"governance": found.status and found.status.to_dict()}
     if found.clearance and found.clearance.must_stop:
         changes["traffic"] = {}

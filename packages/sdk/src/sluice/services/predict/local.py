@@ -11,6 +11,7 @@ from sluice_components.predict.progress import OnRows, ProgressLog, format_progr
 from sluice_components.predict.stage import predict
 from sluice_core.api.monitor import Monitor
 from sluice_core.errors import SpecError
+from sluice_core.governance.settings import read_serving_spec
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_url import require_ledger_file
@@ -84,7 +85,7 @@ def resolve_model(
     if is_batch:
         deployment = require_clearance(settings.place, deployment)
     return choose_stable(deployment), Monitor.model_validate(
-        deployment["spec"].get("monitor") or {}
+        read_serving_spec(deployment).get("monitor") or {}
     )
 
 

@@ -9,6 +9,7 @@ from sluice_base.text import Text
 from sluice_components.predict.model import REGISTRY_PREFIX, choose_stable, open_model
 from sluice_components.registry_address import find_default_uri
 from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.governance.settings import read_serving_spec
 from sluice_core.phase import Phase
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object, name_of
@@ -34,7 +35,7 @@ def open_gateway(target: Target, name: str) -> Iterator[Router]:
     """
     with connect(target) as installation:
         deployment = Rollouts(cluster=installation.api, namespace=installation.namespace).find(name)
-        if deployment["spec"].get("backend", {}).get("type") == BackendType.SELDON_V1:
+        if read_serving_spec(deployment).get("backend", {}).get("type") == BackendType.SELDON_V1:
             raise ClusterError(
                 f"{name}: Seldon Core 1 serves this deployment through its own ingress, not"
                 " through the gateway",

@@ -1,0 +1,132 @@
+"""Assesses the revisions, changed settings and trade-offs of one deployment in one pass."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from sluice_core.api.approval import ModelApproval
+from sluice_core.api.status import ReleaseStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.clearance import Clearance, Effect
+from sluice_core.governance import LedgerState, PackageEvidence, assess
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, REFUSALS, find_self_validations
+from sluice_core.governance.assessment import Policy
+
+from sluice_operator.controller.clearance_status import find_release, restore_decision
+from sluice_operator.controller.workqueue import Key
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Assessor:
+    """The facts that all assessments of one deployment share."""
+
+    key: Key
+    spec: Spec
+    policy_digest: str
+    now: datetime
+    policies: Sequence[Policy]
+    approvals: Sequence[ModelApproval]
+    declined: Sequence[str]
+    """See `SettingsStatus.declined`."""
+    ledger: LedgerState
+    released: Sequence[ReleaseStatus]
+    read_evidence: Callable[[str, bool], PackageEvidence]
+    find_trainers: Callable[[str], tuple[str, ...] | None]
+    find_audit_problem: Callable[[str], str]
+
+    def assess_new(self, digest: str, *, replaces: bool) -> Clearance:
+        """Assess a model that is not yet stable. The records of earlier releases do not count."""
+        fresh = replace(self._require_log(digest), released=())
+        return fresh.assess(digest, self.read_evidence(digest, replaces), self.policy_digest)
+
+    def assess_change(self, digest: str) -> Clearance:
+        """Assess the stable model with the settings of the spec."""
+        evidence = self._find_needed_evidence(digest)
+        return self._require_log(digest).assess(digest, evidence, self.policy_digest)
+
+    def assess_trade_off(self, digest: str, policy_digest: str) -> Clearance:
+        """Assess only the approvals that were given for a trade-off."""
+        own = [
+            one
+            for one in self.approvals
+            if one.spec.policy_digest == policy_digest or one.spec.decision in REFUSALS
+        ]
+        fresh = replace(self._require_log(digest), approvals=own, released=())
+        found = fresh.assess(digest, None, policy_digest)
+        needed = (
+            one
+            for one in found.requirements
+            if one.name in APPROVAL_REQUIREMENTS or one.effect is Effect.HOLD
+        )
+        return replace(found, requirements=tuple(needed))
+
+    def assess_served(
+        self, digest: str, policy_digests: Sequence[str], flags: str = ""
+    ) -> Clearance:
+        """Assess a current or former stable model under the best of these digests, or of any."""
+        given = {one.spec.policy_digest for one in self._list_decisions(digest)}
+        evidence = self._find_needed_evidence(digest)
+        results = (
+            self.assess(digest, evidence, one, flags)
+            for one in policy_digests or (self.policy_digest, *sorted(given))
+        )
+        return min(results, key=lambda one: (not one.is_approved, len(one.unmet)))
+
+    def list_grants(self, stable: Clearance) -> list[ModelApproval]:
+        """Return the decisions for the record of a release, in which a trainer's would count."""
+        decisions = self._list_decisions(stable.digest)
+        void = find_self_validations(decisions, self.find_trainers(stable.digest) or ())
+        void -= {one.name for one in stable.approvers}
+        return [one for one in decisions if one.metadata.name not in void]
+
+    def _require_log(self, digest: str) -> "Assessor":
+        return replace(
+            self, ledger=replace(self.ledger, audit_problem=self.find_audit_problem(digest))
+        )
+
+    def _list_decisions(self, digest: str) -> Sequence[ModelApproval]:
+        """Return the decisions about a model, including those that only its release still has."""
+        live = {(one.metadata.name, one.created_at) for one in self.approvals}
+        recorded = (
+            one for each in self.released if each.digest == digest for one in each.approvals
+        )
+        lost = (
+            restore_decision(self.key[1], one) for one in recorded if (one.name, one.at) not in live
+        )
+        return drop_repeats((*(one for one in self.approvals if one.spec.digest == digest), *lost))
+
+    def _find_needed_evidence(self, digest: str) -> PackageEvidence | None:
+        """Return None if the evidence was verified at release, because it may expire later."""
+        release = find_release(self.released, self.assess(digest, None, self.policy_digest))
+        return None if release and not release.override else self.read_evidence(digest, False)  # noqa: FBT003 - a callable
+
+    def assess(
+        self, digest: str, evidence: PackageEvidence | None, policy_digest: str, flags: str = ""
+    ) -> Clearance:
+        """Assess a model under one policy digest. `flags` selects it in `sluice approve`."""
+        decisions = [
+            one
+            for one in self._list_decisions(digest)
+            if one.metadata.name not in self.declined or one.spec.policy_digest == policy_digest
+        ]
+        # An approval that has counted for a release stays valid, and is listed as an exception.
+        counted = {one.name for each in self.released for one in each.approvals}
+        found = assess(
+            *(self.policies, *self.key, self.spec, digest, decisions, evidence, self.now),
+            ledger=self.ledger,
+            policy_digest=policy_digest,
+            approve_flags=flags,
+            by_trainers=find_self_validations(decisions, self.find_trainers(digest) or ())
+            - counted,
+        )
+        assert found is not None
+        return found
+
+
+def drop_repeats(approvals: Iterable[ModelApproval | None]) -> tuple[ModelApproval, ...]:
+    """Return the first copy of each decision."""
+    unique: dict[object, ModelApproval] = {}
+    for one in filter(None, approvals):
+        identity = one.metadata.name, one.created_at, one.spec.digest, one.spec.decision
+        unique.setdefault(identity, one)
+    return tuple(unique.values())
