@@ -16,6 +16,7 @@ from sluice_core.types import Observation, Revision, ServingStatus, Verdict
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
+from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
@@ -139,7 +140,7 @@ class StatusView:
             "rejected": list(status.rejected) or None,
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
-            "gates": gates or (body.get("status") or {}).get("gates"),
+            "gates": add_waits(spec, status, gates) or (body.get("status") or {}).get("gates"),
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
@@ -444,6 +445,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
             "verdict": evidence.verdict.value,
             "samples": evidence.samples,
             "estimate": rounded(effect.est),
+            **measurement_to_dict(gate, state),
             "lower": rounded(effect.lo),
             "upper": rounded(effect.hi),
             "eHarm": rounded(evidence.e_harm),

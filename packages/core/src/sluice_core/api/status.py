@@ -192,6 +192,22 @@ class UnjudgedColumn(StatusModel):
     """The cause, and the remedy if the column keeps the gate from being Safe."""
 
 
+class GateWait(StatusModel):
+    """What the current step still needs from a gate."""
+
+    samples: Count = 0
+    """Samples that count towards a Safe verdict in this step."""
+    min_samples: Count = 0
+    """The fewest samples for a Safe verdict."""
+    progress: float | None = None
+    """The part of the evidence for safety that this step has collected, from 0 to 1. Absent if it
+    allows no estimate of the remaining time."""
+    timeout_seconds: Count = 0
+    """How long after `step.since` the step times out."""
+    code: Word = ""
+    """A special need or obstacle: Users, Positives, Bursts, DominantUser or LabelMismatch."""
+
+
 class GateStatus(StatusModel):
     """What one gate has proven so far. The underlying counts are in the RolloutRun."""
 
@@ -207,6 +223,14 @@ class GateStatus(StatusModel):
     """Requests of the candidate, or labelled pairs, in this attempt."""
     estimate: float | None = None
     """Estimated ratio, rate or mean loss, depending on the comparison."""
+    scale: Word = ""
+    """How to read `estimate`: as a Value, or as a Ratio, Difference or relative Change."""
+    stable_rate: float | None = None
+    """Stable's share of bad events in this attempt, if the gate counts them."""
+    candidate_rate: float | None = None
+    """The candidate's share of bad events in this attempt, if the gate counts them."""
+    wait: GateWait | None = None
+    """Present while the current step waits for the gate."""
     lower: float | None = None
     """Anytime-valid lower bound, if there is one."""
     upper: float | None = None

@@ -1,0 +1,77 @@
+"""The status fields from which screens describe a gate without statistics. No rule reads them."""
+
+from math import log
+
+from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT
+from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Verdict
+from sluice_kube.interface import Plain
+
+from sluice_operator.judge.label import describe_mismatch
+from sluice_operator.judge.pairs.measures import MEASURES
+from sluice_operator.rollout.concerns import find_open_gates
+from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
+from sluice_operator.rollout.status import GateState, Status
+from sluice_operator.rollout.users import counts_users_once, is_dominated
+
+
+def measurement_to_dict(gate: Gate, state: GateState) -> Plain:
+    """Return how to read a gate's estimate, and the rate of bad events of each revision."""
+    arms = {"stableRate": state.evidence.stable, "candidateRate": state.evidence.candidate}
+    rates = {key: round(arm.bad / arm.total, 6) for key, arm in arms.items() if arm.total}
+    return {"scale": _find_scale(gate, state), **(rates if METRICS[gate.metric].axis else {})}
+
+
+def _find_scale(gate: Gate, state: GateState) -> str:
+    if gate.metric is Metric.REJECTION_RATE:
+        return "Difference"
+    ratios = {*RATIO_BY_CONSTANT, Metric.DETECTION, Metric.CLASS_RECALL}
+    if gate.comparison is Comparison.RELATIVE or gate.metric in ratios:
+        return "Ratio"
+    if gate.comparison is Comparison.ABSOLUTE or gate.metric is Metric.PREDICTION_SHIFT:
+        return "Value"
+    is_difference = state.test.in_target_unit or gate.metric in {Metric.ACCURACY, Metric.RANKING}
+    return "Difference" if is_difference else "Change"
+
+
+def add_waits(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
+    """Add the field `wait` to the status of each gate that the current step waits for."""
+    is_in_step = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
+    awaited = find_awaited_gates(spec, status) if is_in_step else ()
+    if not awaited or not status.gates.keys() >= set(awaited):
+        return gates
+    names = status.gates.keys() & find_open_gates(spec, status)
+    return [
+        one | {"wait": _wait_to_dict(spec, status, one["name"])} if one["name"] in names else one
+        for one in gates
+    ]
+
+
+def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
+    state, plan = status.gates[name], spec.strategy.plan
+    test, evidence, analysis = state.test, state.evidence, plan[status.step].analysis
+    assert analysis is not None
+    wait: Plain = {
+        "samples": evidence.safe_samples,
+        "minSamples": test.min_samples,
+        "timeoutSeconds": round(find_time_limit(spec, analysis).total_seconds()),
+    }
+    if code := _find_need(state):
+        wait["code"] = code
+    keeps_evidence = evidence.paired or counts_users_once(state)
+    began_earlier = keeps_evidence and any(one.analysis or one.pause for one in plan[: status.step])
+    if not (began_earlier or test.maturity):  # or else the time in this step gives no rate
+        wait["progress"] = round(min(log(max(evidence.e_safe, 1)) / -log(test.alpha_safe), 1.0), 2)
+    return wait
+
+
+def _find_need(state: GateState) -> str:
+    needs = {
+        "LabelMismatch": describe_mismatch(state.test, state.evidence),
+        "DominantUser": is_dominated(state),
+        "Bursts": state.evidence.verdict is Verdict.SAFE,
+        "Users": counts_users_once(state) or state.by_user,
+        "Positives": state.evidence.paired and MEASURES[state.test.kind].only_positives,
+    }
+    return next((code for code, holds in needs.items() if holds), "")

@@ -1,0 +1,173 @@
+"""One short line about a gate, without statistics, for terminals and the console."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from sluice_core.api.metric import METRICS, TALLY_METRICS, Family, GateRole, Metric
+from sluice_core.phase import TRIAL_PHASES
+from sluice_core.text import format_count
+from sluice_operator.judge.formatting import format_percent
+
+from sluice.services.messages.durations import format_seconds
+from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNINGS
+from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
+
+Fields = Mapping[str, Any]
+MIN_PROGRESS: Final = 0.2
+MIN_SECONDS: Final = 3.0
+"""With less progress or less time in a step, an estimate of the remaining time is mostly noise."""
+_UNITS: Final = {"Users": "user", "Positives": "positive label"}
+
+
+@dataclass(frozen=True, slots=True)
+class GateLine:
+    """The state of a gate in plain words."""
+
+    name: str
+    label: str
+    """The verdict, `Waiting`, `No data`, or the label of a concern."""
+    tone: str
+    """`good`, `bad`, `warn`, `active` or `plain`."""
+    text: str
+    remedy: str = ""
+    """What a user must do so that a waiting gate can decide, if anything."""
+
+
+def describe_gate(
+    gate: Fields, status: Fields | None = None, now: datetime | None = None
+) -> GateLine:
+    """Describe an item of `status.gates`. Omit `status` for an earlier attempt."""
+    status, name = status or {}, gate["name"]
+    is_running = (status.get("pause") or status).get("phase") in TRIAL_PHASES
+    concern = describe_concern(gate, status.get("accepted", ()))
+    if gate["verdict"] == "Harm":
+        is_observed = gate.get("role") == GateRole.OBSERVE
+        text = _describe_harm(gate) + (" (not enforced)" if is_observed else "")
+        return GateLine(name, concern or "Harm", "warn" if concern or is_observed else "bad", text)
+    if concern:
+        text = _join(": ", CONCERNS.get(gate["concern"], ""), _measure(gate))
+        return GateLine(name, concern, "warn", text)
+    if gate.get("error") and (is_running or gate["verdict"] != "Safe"):
+        return GateLine(name, "No data", "warn", gate["error"])
+    if is_running and "wait" in gate:
+        return _describe_wait(gate, status, now or datetime.now(UTC))
+    code = gate.get("warningCode", "")
+    if gate["verdict"] == "Safe":
+        text = _join(": ", "within its margin", _measure(gate))
+        return GateLine(name, "Safe", "good", _join("; ", text, WARNINGS.get(code, "")))
+    unit, samples = _find_unit(gate), gate.get("samples")
+    text = f"no harm proven in {format_count(samples, unit)}" if samples else f"no {unit}s"
+    text = OBSTACLES[code][0] if code in OBSTACLES else _join("; ", text, WARNINGS.get(code, ""))
+    return GateLine(name, "Inconclusive", "plain", text)
+
+
+def describe_timeout(status: Fields, now: datetime) -> str:
+    """Return when the current step stops waiting for its gates, or "" if it does not wait."""
+    wait = next((gate["wait"] for gate in status.get("gates", ()) if "wait" in gate), None)
+    if wait is None or (spent := _measure_wait(status, now)) is None:
+        return ""
+    left = format_seconds(max(wait["timeoutSeconds"] - spent, 0))
+    return f"Without a verdict, this step times out in {left}."
+
+
+def _measure_wait(status: Fields, now: datetime) -> float | None:
+    """Return the seconds for which the step has waited for its gates, if its timer runs."""
+    since = (status.get("step") or {}).get("since")
+    if not since or status.get("code") != "WaitingForGates":
+        return None
+    return (now - datetime.fromisoformat(since)).total_seconds()
+
+
+def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
+    wait, unit = gate["wait"], _find_unit(gate)
+    for code in (wait.get("code"), gate.get("warningCode")):
+        if code in OBSTACLES:
+            text, remedy = OBSTACLES[code]
+            return GateLine(gate["name"], "Waiting", "warn" if remedy else "active", text, remedy)
+    count, estimate = wait["samples"], _estimate_time(wait, _measure_wait(status, now))
+    if not count:
+        text = f"no {unit}s in this step yet; needs at least {max(wait['minSamples'], 1):,}"
+    elif count < wait["minSamples"]:
+        text = f"{count:,} of {wait['minSamples']:,} {unit}s in this step"
+    else:
+        text = _describe_gap(gate) or f"needs more {unit}s than the {count:,} in this step"
+    return GateLine(gate["name"], "Waiting", "active", _join("; ", text, estimate))
+
+
+def _describe_gap(gate: Fields) -> str:
+    """Return the segment or column that keeps a gate from being Safe, once only that is missing."""
+    if gate["wait"].get("progress", 1) < 1:
+        return ""
+    segments = [s for s in gate.get("segments", ()) if s["verdict"] != "Safe" and not s["thin"]]
+    if not segments:
+        return next((one["message"] for one in gate.get("unjudgedColumns", ())), "")
+    more = f" and {format_count(len(segments) - 1, 'other segment')}" if segments[1:] else ""
+    return f"needs more labels for {segments[0]['column']}={segments[0]['value']}{more}"
+
+
+def _estimate_time(wait: Fields, spent: float | None) -> str:
+    """Extrapolate the time to a Safe verdict. Samples and log evidence grow about linearly."""
+    if "progress" not in wait or not wait["samples"] or spent is None:
+        return ""
+    counted = wait["samples"] / max(wait["minSamples"], 1)
+    is_known = wait["progress"] >= MIN_PROGRESS
+    done = min(wait["progress"], counted) if is_known else counted
+    if done >= 1 or spent < MIN_SECONDS:
+        return "" if is_known else "no time estimate yet"
+    left = format_seconds(max(spent * (1 - done) / done, 1))
+    return f"about {left} to go" if is_known else f"about {left} or more to go"
+
+
+def needs_labels(gate: Fields) -> bool:
+    """Return whether the samples of a gate are labelled predictions."""
+    return gate.get("metric") in TALLY_METRICS - {Metric.PREDICTED_TOTAL}
+
+
+def _find_unit(gate: Fields) -> str:
+    known = METRICS.get(gate.get("metric", ""))
+    unit = "request" if known and known.family is Family.FAILURES else "prediction"
+    return _UNITS.get(gate.get("wait", {}).get("code"), "label" if needs_labels(gate) else unit)
+
+
+def _describe_harm(gate: Fields) -> str:
+    harm = HARMS.get(gate.get("metric", ""), "it was worse")
+    worst = next((one for one in gate.get("segments", ()) if one["verdict"] == "Harm"), None)
+    if worst is None:
+        # These totals include the time or the traffic in which the candidate was healthy.
+        is_diluted = (code := gate.get("warningCode", "")) in {"LateHarm", "HarmInOneSource"}
+        return f"{harm} {WARNINGS[code]}" if is_diluted else _join(": ", harm, _measure(gate))
+    digits = ".1%" if gate.get("metric") in SHARE_METRICS else ".4g"
+    values = [f"{worst[who]:{digits}}" for who in ("candidate", "stable") if who in worst]
+    figures = f"{' vs '.join(values)} for stable" if values[1:] else ""
+    return _join(": ", f"{harm}, most clearly for {worst['column']}={worst['value']}", figures)
+
+
+def _measure(gate: Fields) -> str:
+    """Return what a gate has measured, or "" if no single figure describes that."""
+    metric, estimate, scale = gate.get("metric", ""), gate.get("estimate"), gate.get("scale")
+    if metric not in METRICS:
+        return ""
+    known = METRICS[metric]
+    if "candidateRate" in gate:
+        stable = f"{format_percent(gate['stableRate'])} for stable" if "stableRate" in gate else ""
+        return _join(" vs ", f"{format_percent(gate['candidateRate'])} {known.axis}", stable)
+    if estimate is None:
+        return ""
+    own = {
+        (Metric.ACCURACY, "Difference"): f"accuracy {100 * estimate:+.1f} points vs stable",
+        (Metric.PREDICTION_SHIFT, "Value"): f"{format_percent(estimate)} of predictions differ",
+    }
+    if (metric, scale) in own or known.family in {Family.DISTRIBUTION, Family.EVENTS}:
+        return own.get((metric, scale or ""), "")
+    return {
+        "Ratio": f"{known.noun} {estimate - 1:+.0%} vs stable",
+        "Change": f"{known.noun} {estimate:+.1%} vs stable",
+        "Difference": f"{known.noun} {estimate:+.3g} vs stable",
+        "Value": f"{known.noun} {estimate:.3g}",
+    }.get(scale or "", "")
+
+
+def _join(separator: str, *parts: str) -> str:
+    return separator.join(filter(None, parts))

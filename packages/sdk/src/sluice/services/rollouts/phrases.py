@@ -1,0 +1,118 @@
+"""Plain phrases for the codes in a deployment's status."""
+
+from typing import Final
+
+from sluice_core.api.metric import Metric
+from sluice_core.tally import Unpaired
+from sluice_operator.judge.pair_evidence import Concern, LabelProblem
+from sluice_operator.rollout.status import PauseReason
+
+PAUSES: Final[dict[str, str]] = {
+    PauseReason.MANUAL: "was paused by a user",
+    PauseReason.STEP: "has reached a pause step, and waits until you resume it",
+    PauseReason.INCONCLUSIVE: "is paused, because its gates reached no verdict in time",
+    PauseReason.UNPROVEN: "is paused, because it is not proven safe for more traffic",
+    PauseReason.UNAPPROVED: "is paused, because it was not approved in time",
+    PauseReason.NO_METRICS: "is paused, because a gate receives no data",
+    PauseReason.TRAFFIC_DRIFT: "is paused, because the router does not split traffic as desired",
+    PauseReason.SHARED_OUTAGE: "is paused, because both models failed at once",
+    PauseReason.STABLE_AWAY: "is paused, because the stable model is unavailable",
+    PauseReason.INCOMPATIBLE: "is paused, because its inputs or outputs would break clients",
+    PauseReason.TRADE_OFF: "is paused, until you accept its trade-off or abort the rollout",
+    PauseReason.OVERTURNED: "is paused, because later labels contradict a Safe verdict",
+}
+CAUSES: Final = {
+    "UserAction": " by a user",
+    "CandidateFailed": ", because it failed to start",
+    "CandidateNotReady": ", because it did not start in time",
+    "RejectsRequests": ", because it rejected requests",
+    "MetricsTimeout": ", because a gate received no data",
+    "Inconclusive": ", because its gates reached no verdict in time",
+    "Unapproved": ", because it was not approved in time",
+    "NotReadyWithTraffic": ", because it became unavailable",
+    "NotReadyAfterRestart": ", because it became unavailable",
+}
+HARMS: Final[dict[str, str]] = {
+    Metric.ERROR_RATE: "it failed too many requests",
+    Metric.LATENCY_EXCEEDANCE: "it was too slow",
+    Metric.ACCURACY: "it was less accurate",
+    Metric.MEAN_ABSOLUTE_ERROR: "its prediction errors were larger",
+    Metric.MEAN_SQUARED_ERROR: "its prediction errors were larger",
+    Metric.DETECTION: "its recall or precision was lower",
+    Metric.COST: "its errors cost more",
+    Metric.CLASS_RECALL: "it missed more rows of a class",
+    Metric.BRIER_SCORE: "its probabilities were less accurate",
+    Metric.LOG_LOSS: "its probabilities were less accurate",
+    Metric.RANKING: "its ROC AUC was lower",
+    Metric.BUSINESS_KPI: "it harmed a business metric",
+    Metric.REJECTION_RATE: "it rejected too many requests",
+    Metric.PREDICTION_SHIFT: "its predictions differed too much",
+    Metric.FEATURE_SKEW: "its features differed from those in training",
+    Metric.FEATURE_DRIFT: "its inputs differed from those in training",
+    Metric.SAMPLE_RATIO: "it did not get its share of the requests",
+    Metric.LABEL_COVERAGE: "it got labels more or less often than stable",
+    Metric.COUNTERS: "it caused too many bad events",
+}
+CONCERNS: Final[dict[str, str]] = {
+    Concern.FLAGS_MOVED: "it trades recall against precision",
+    Concern.TOTAL_MOVED: "no labels justify the change",
+    Concern.OUTLIERS: "some predictions are over 100 times the usual size",
+    Concern.CUMULATIVE_LOSS: "this and earlier releases together exceed the margin",
+    Concern.WITHDRAWN: "later or corrected labels removed the proof",
+    Concern.SUSPECTED: "harm or a trade-off is suspected",
+}
+WARNINGS: Final = {
+    "BurstsAboveLimit": "failures occur in long bursts, so raise maxBurst",
+    "BurstsWeakenSafety": "provisional, because failures occur in bursts",
+    "LateHarm": "later in the rollout",
+    "HarmInOneSource": "on either HTTP requests or stream records",
+}
+_DECLARE: Final = "set labels.maturity on the gate, and labels.default if an outcome is never sent"
+OBSTACLES: Final[dict[str, tuple[str, str]]] = {
+    "Bursts": ("needs more requests to rule out bursts of failures", ""),
+    "HarmSuspected": ("needs more data, because recent results suggest harm", ""),
+    "DominantUser": (
+        "one user sends 20% or more of the requests",
+        "set x-sluice-user to the end user, or omit the header for that caller",
+    ),
+    "LabelMismatch": (
+        "the labels match neither model's predictions",
+        "check the spelling and the request IDs of the labels",
+    ),
+    LabelProblem.IMMATURE: ("needs predictions that are older than labels.maturity", ""),
+    LabelProblem.PROVISIONAL: (
+        "labels are still being corrected",
+        "set labels.maturity on the gate to the age at which labels are final",
+    ),
+    LabelProblem.ONE_OUTCOME: ("nearly all labels have the same outcome", _DECLARE),
+    LabelProblem.SELECTIVE: ("whether a row gets a label depends on its prediction", _DECLARE),
+    LabelProblem.UNEVEN_DELAYS: (
+        "the delay of a label depends on stable's prediction",
+        "set labels.maturity on the gate to the longest delay",
+    ),
+    LabelProblem.SILENT_FEED: (
+        "almost no labels arrived for some periods",
+        "check the label feed, and submit the missing labels",
+    ),
+    Unpaired.DIFFERENT_IDS: (
+        "the two models recorded different request IDs",
+        "send x-request-id with each request, and check that both models reach the ledger",
+    ),
+    Unpaired.UNMATCHED: (
+        "labels arrive, but match no recorded prediction",
+        "check that request_id and row of the labels are those of the responses",
+    ),
+    Unpaired.NO_SHADOW: (
+        "labels arrive, but the candidate has recorded no predictions",
+        "send requests, or check the log of the candidate's model server",
+    ),
+    Unpaired.NOT_MIRRORED: (
+        "the latest labels are for requests that were not mirrored",
+        "label more of the mirrored requests, or raise mirror.percent",
+    ),
+    Unpaired.EARLIER: (
+        "the latest labels are for requests from before this rollout",
+        "submit labels for newer requests",
+    ),
+}
+"""Why a gate cannot decide yet, and the remedy if waiting does not help."""
