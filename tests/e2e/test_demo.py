@@ -132,7 +132,8 @@ def test_every_decision_replays_exactly(summary):
 
 def test_redirected_output_is_a_readable_log(played):
     # Decode the bytes, because text mode would translate carriage returns.
-    assert_plain_log((played / "output.log").read_bytes().decode())
+    lines = assert_plain_log((played / "output.log").read_bytes().decode())
+    assert [line for line in lines if "e-value" in line] == []
 
 
 def test_the_rollouts_can_be_followed_in_the_console(played, pages):
@@ -143,7 +144,7 @@ def test_the_rollouts_can_be_followed_in_the_console(played, pages):
 
 def test_the_console_can_be_opened_again_and_explains_the_last_rollback(played):
     reopen = f"sluice console --workspace {played / 'workspace'} --home {played / 'home'}\n"
-    assert reopen in (played / "output.log").read_text()
+    assert reopen in (played / "output.log").read_text().replace("\\\n    ", "")
     with open_console(Target(home=played / "home")) as console:
         assert "/4 was rolled back, because" in console.read("/")["findings"]
 

@@ -3,7 +3,7 @@
 import re
 
 MAX_LINE_LENGTH = 1000
-"""Messages are never wrapped in a log, so the limit is generous."""
+"""Most messages are not wrapped in a log, so the limit is generous."""
 
 
 def assert_plain_log(text: str) -> list[str]:

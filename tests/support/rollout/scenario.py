@@ -12,7 +12,7 @@ Each line has one command. `given` is followed by an indented YAML spec without 
     run 30s                        time passes
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from itertools import takewhile
@@ -69,6 +69,7 @@ class Story:
     actions: tuple[Action, ...] = ()
     deleted: bool = False
     shown: str = ""
+    observe: Callable[[Reconciliation], None] = lambda _: None
 
     def tell(self, block: Block) -> str:
         """Run the commands of one block, and return their trace."""
@@ -130,6 +131,7 @@ class Story:
         desired = DesiredState(spec=self.spec, actions=self.actions, deleted=self.deleted)
         for result in run(self.world, desired, self.status, span):
             self.status = result.decision.status
+            self.observe(result)
             yield from self._lines(result)
 
     def _lines(self, result: Reconciliation) -> Iterator[str]:

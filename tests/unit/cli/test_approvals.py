@@ -106,7 +106,7 @@ def test_apply_attaches_the_evidence_and_two_people_release_the_model(site, mode
     unmet = [one["name"] for one in request["conditions"] if not one["met"]]
     assert unmet == ["OwnerApproval", "ValidatorApproval", "TwoPeople"]
     for line in ("approvals", "rollout list", f"rollout get {NAME}"):
-        assert f"`sluice approvals {NAME} --home" in site.run(line).stdout
+        assert f"sluice approvals {NAME} --home" in site.run(line).stdout
 
     shown = site.run(f"approvals {NAME}").stdout.splitlines()
     commands = [line.partition(": sluice ")[2] for line in shown if line.startswith("to approve")]
@@ -139,8 +139,9 @@ def test_a_request_shows_the_candidate_beside_stable_and_earlier_comments(site, 
     ):
         find_line(shown, *words)
     watched = site.run(f"rollout watch {NAME} --timeout 0s --exit-code")
-    assert_code(watched.stderr, "RolloutTimeout", "ValidatorApproval")
-    assert f"See `sluice approvals {NAME}" in watched.stderr
+    assert_code(watched.stderr, "RolloutTimeout")
+    assert "unmet: ValidatorApproval" in watched.stdout
+    assert f"  sluice approvals {NAME}" in watched.stderr
     assert site.run(f"rollout get {NAME} --exit-code").returncode == 3
     with pytest.raises(sluice.errors.WaitTimeoutError, match=r"Validator.*client.approval_request"):
         site.client.rollout(NAME).wait(timeout=0.01)
@@ -271,10 +272,33 @@ def test_approve_attaches_evidence_that_apply_did_not(site, models):
     find_line(site.decide("approve", "owner", OWNER).stdout, "Signature", "yes")
 
 
-def test_apply_warns_about_a_missing_digest_and_an_unreadable_package(site, models):
+def test_apply_adds_a_missing_digest(site, models):
+    site.release({"uri": models[0]["uri"]})
+    assert site.laptop.status.stable.digest == models[0]["digest"]
+
+
+def test_apply_keeps_the_revision_of_a_model_that_predates_the_policy(site, models):
+    site.run("delete governancepolicy/production")
+    site.deploy({"uri": models[0]["uri"]})
+    site.laptop.until(Phase.HEALTHY)
+    site.apply(POLICY)
     unpinned = site.deploy({"uri": models[0]["uri"]})
     assert f"set spec.model.digest to {models[0]['digest']}" in unpinned.stderr
     assert_code(site.decide("approve", "owner", OWNER).stderr, "MissingDigest")
+
+
+def test_an_approval_waits_until_the_audit_log_has_it(site, models, monkeypatch):
+    site.deploy(models[0])
+    site.decide("approve", "owner", OWNER)
+    logged = site.laptop.seconds + 3
+    monkeypatch.setattr(
+        "sluice_operator.controller.clearance.Clearances._find_audit_problem",
+        lambda *_: "not logged yet" if site.laptop.seconds < logged else "",
+    )
+    assert site.decide("approve", "validator", VALIDATOR).stdout.endswith("conditions are met\n")
+
+
+def test_apply_warns_about_an_unreadable_package(site, models):
     missing = site.deploy(models[1] | {"uri": (site.folder / "missing").as_uri()})
     assert (missing.returncode, "cannot attach" in missing.stderr) == (0, True)
 

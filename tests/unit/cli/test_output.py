@@ -62,7 +62,7 @@ def test_a_rollout_has_a_line_for_each_revision(tmp_path):
     uri = "models:/the-customers-who-may-leave-within-the-next-three-months-of-the-year/17"
     laptop.home.apply(wanted("1", model={"uri": uri}))
     laptop.look()
-    text = piped(tmp_path, "rollout", "get", NAME, "--home", "home")
+    text = piped(tmp_path, "rollout", "get", NAME, "--verbose", "--home", "home")
     assert any(uri in line and "candidate" in line for line in _lines(text))
     assert not FRAME & set(text)
 

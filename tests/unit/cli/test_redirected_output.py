@@ -87,9 +87,9 @@ def test_the_demo_logs_each_preparation_program(tmp_path, capsys):
 def test_the_demo_logs_each_phase_once_and_then_the_result(run_rollouts, capsys):
     run_rollouts()
     out, err = capsys.readouterr()
-    phases = [line.split()[0].rstrip(":") for line in assert_plain_log(err)]
+    phases = [line.split()[0].rstrip(":,") for line in assert_plain_log(err) if line[0] != " "]
     assert phases == [Phase.PREPARING, Phase.PROGRESSING]
-    assert Phase.ROLLED_BACK in assert_plain_log(out)
+    assert f"{NAME}: RolledBack" in assert_plain_log(out)
     assert act().story in out
 
 

@@ -1,7 +1,8 @@
 """`sluice rollout get` and `watch` report the current state."""
 
 import pytest
-from sluice.services.rollouts.status import is_over, read_view
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.status import is_over, read_snapshot, read_view
 from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import show_changes
 from sluice_core.phase import Phase
@@ -31,19 +32,15 @@ def test_the_controller_status_is_shown_while_it_is_running(laptop):
     assert seen["message"] == laptop.status.message
 
 
-def test_a_log_gets_a_line_for_each_phase_at_once_and_the_whole_view_at_the_end(laptop, capsys):
-    with hold_lock(laptop.home):
-        first = read_view(laptop.home, NAME)
-    with show_changes(first) as update:
-        update(first)
-        update(first | {"phase": "Preparing", "message": "[b] starts"})
-        said = capsys.readouterr()
-        update(first | {"phase": "Healthy", "conditions": []})
-    ((revision, model),) = first["modelNames"].items()
-    named = first["message"].replace(revision, f"{model} ({revision})")
-    assert said.err.splitlines() == [f"Initializing: {named}", "Preparing: [b] starts"]
-    assert not said.out
-    assert "Healthy" in capsys.readouterr().out
+def test_a_log_gets_a_line_for_each_phase_at_once(laptop, capsys):
+    target = Target(home=laptop.home.root)
+    with hold_lock(laptop.home), show_changes(target) as update:
+        for phase in (Phase.INITIALIZING, Phase.INITIALIZING, Phase.HEALTHY):
+            update(read_snapshot(target, laptop.until(phase).home.rollouts, NAME))
+        assert capsys.readouterr() == (
+            "",
+            "Initializing: churn/1 is starting as the first model.\n",
+        )
 
 
 @pytest.mark.parametrize(

@@ -103,8 +103,11 @@ class Rollouts:
         spec = self.wanted(name).spec if verb is ActionVerb.RETRY and status.rejected else None
         named = choose_revision(status, spec, verb)
         if not named:
+            word = {ActionVerb.PROMOTE_FULL: "promote", ActionVerb.SKIP_STEP: "skip"}.get(
+                verb, verb
+            )
             raise SpecError(
-                f"{name}: no revision is running yet, so there is nothing to {verb.lower()}",
+                f"{name}: no revision is running yet, so there is nothing to {word.lower()}",
                 code="NoRevision",
             )
         return named

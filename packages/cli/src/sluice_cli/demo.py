@@ -1,23 +1,32 @@
 """Shows a running demo: a live screen on a terminal, plain lines in a log."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from rich.console import Group
+from rich.constrain import Constrain
 from rich.live import Live
-from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
 from sluice.services.demo.display import RolloutSeries
 from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
 from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.installation.target import Target
+from sluice.services.messages.wrapping import wrap_command, wrap_text
+from sluice.services.rollouts.summary import summarize_rollout
 
-from sluice_cli.output import TitledPanel, console, print_heading, print_line
-from sluice_cli.rollout_view import render_rollout
+from sluice_cli.output import (
+    TitledPanel,
+    console,
+    get_width,
+    print_columns,
+    print_heading,
+    print_text,
+)
+from sluice_cli.rollout_summary import render_summary
 from sluice_cli.rollouts import show_changes
 
 INTERRUPTED_MESSAGE = "interrupted; all processes of the demo have stopped"
@@ -31,6 +40,7 @@ class TerminalDisplay:
     def __init__(self) -> None:
         self._invitation = ""
         """The line with the console's address, which is repeated after the training's output."""
+        self._outcomes: list[str] = []
 
     @contextmanager
     def show_console(self, target: Target) -> Iterator[None]:
@@ -38,7 +48,7 @@ class TerminalDisplay:
         from sluice_console.server import serve_console  # noqa: PLC0415 - slow to import
 
         with serve_console(target, 0) as address:
-            self._invitation = f"follow the demo in the console: {address}"
+            self._invitation = f"follow the demo at {address}"
             self.show_line(self._invitation)
             self.show_line("its deployment appears there after the training")
             yield
@@ -49,7 +59,11 @@ class TerminalDisplay:
 
     def show_line(self, text: str) -> None:
         """Print a line of text."""
-        print_line(escape(text))
+        print_text(wrap_text(text, get_width()))
+
+    def show_command(self, purpose: str, command: str) -> None:
+        """Print a command below its purpose."""
+        print_text(f"{purpose}:\n{wrap_command(command, get_width())}")
 
     def show_activity(self, text: str) -> AbstractContextManager[object]:
         """Show a spinner on a terminal, or one line in a log."""
@@ -61,38 +75,57 @@ class TerminalDisplay:
         """Train a project locally, and show its steps and its result."""
         from sluice_cli.training import train_with_progress  # noqa: PLC0415 - slow to import
 
-        train_with_progress(file, workspace)
+        train_with_progress(file, workspace, width=get_width())
 
     def show_rollouts(self, series: RolloutSeries) -> None:
         """Run the series, and show the scenario, the user traffic and the current rollout."""
         if self._invitation:
             self.show_line(f"\n{self._invitation}")
         if not console.is_terminal:
-            series.run(partial(_log_rollout, series))
+            series.run(partial(self._log_rollout, series))
             return
         with Live(console=console, refresh_per_second=REFRESH_PER_SECOND) as live:
+            series.run(partial(self._draw_rollout, series, live))
 
-            def redraw() -> None:
-                users, rollout = _responses_panel(series.generator), series.read_view()
-                live.update(Group(_rollouts_table(series), users, render_rollout(rollout)))
+    @contextmanager
+    def _draw_rollout(
+        self, series: RolloutSeries, live: Live, _: ScenarioRollout
+    ) -> Iterator[Callable[[], None]]:
+        def redraw() -> None:
+            users = TitledPanel("users", _describe_responses(series.generator))
+            screen = Group(_rollouts_table(series), users, _render_rollout(series))
+            live.update(Constrain(screen, get_width()))
 
-            series.run(lambda _: nullcontext(redraw))
-            redraw()
+        yield redraw
+        redraw()
+        self._keep_outcome(series)
+
+    @contextmanager
+    def _log_rollout(
+        self, series: RolloutSeries, act: ScenarioRollout
+    ) -> Iterator[Callable[[], None]]:
+        self.show_line(f"\nrollout {act.name}: {act.story}")
+        with show_changes(None) as update:
+            yield lambda: update(series.read_snapshot())
+        self.show_line(f"\n{_render_rollout(series).plain}")
+        self.show_line(f"users: {_describe_responses(series.generator).plain}")
+        self._keep_outcome(series)
+
+    def _keep_outcome(self, series: RolloutSeries) -> None:
+        self._outcomes.append("\n  ".join(summarize_rollout(series.read_snapshot()).outcome))
 
     def show_summary(self, summary: dict[str, Any]) -> None:
-        """Print the totals, and the outcome of each rollout."""
-        print_line(_format_headline(summary))
-        console.print(_summary_table(summary))
+        """Print the outcome of each rollout, and the totals."""
+        print_heading("result")
+        self.show_line("\n".join((*self._outcomes, "")))
+        head = ("rollout", "outcome", "peak weight", "user errors", "rollback time")
+        print_columns([head, *map(_format_row, summary["rollouts"])])
+        self.show_line(_format_headline(summary))
 
 
-@contextmanager
-def _log_rollout(series: RolloutSeries, act: ScenarioRollout) -> Iterator[Callable[[], None]]:
-    """Log one rollout in plain lines. Yield a function that logs a change of phase or step."""
-    print_heading(f"rollout {act.name}: {act.story}")
-    with show_changes(series.read_view()) as update:
-        yield lambda: update(series.read_view())
-        update(series.read_view())
-    console.print(_responses_panel(series.generator))
+def _render_rollout(series: RolloutSeries) -> Text:
+    latest = series.read_snapshot()
+    return render_summary(None, latest.view, summarize_rollout(latest), get_width())
 
 
 def _rollouts_table(series: RolloutSeries) -> Table:
@@ -111,7 +144,7 @@ def _rollouts_table(series: RolloutSeries) -> Table:
     return table
 
 
-def _responses_panel(generator: LoadGenerator) -> TitledPanel:
+def _describe_responses(generator: LoadGenerator) -> Text:
     responses = generator.responses
     latest = responses[-1].at if responses else 0.0
     recent = _responses_since(responses, latest - RECENT_SECONDS)
@@ -124,7 +157,7 @@ def _responses_panel(generator: LoadGenerator) -> TitledPanel:
         failed = sum(not response.ok for response in mine)
         text.append(f"{route or 'no response'} {len(mine)}", style="bold")
         text.append(f" ({failed} failed)  " if failed else "  ", style="red")
-    return TitledPanel("users", text)
+    return text
 
 
 def _responses_since(responses: Sequence[ResponseSeen], moment: float) -> list[ResponseSeen]:
@@ -143,18 +176,12 @@ def _format_headline(summary: dict[str, Any]) -> str:
     )
 
 
-def _summary_table(summary: dict[str, Any]) -> Table:
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("rollout", "outcome", "peak weight", "user errors", "rollback time", "cause"):
-        table.add_column(column)
-    for rollout in summary["rollouts"]:
-        to_zero = rollout["first_bad_answer_to_zero_weight_seconds"]
-        table.add_row(
-            rollout["name"],
-            rollout["outcome"],
-            f"{rollout['peak_weight']}%",
-            str(rollout["user_errors"]),
-            "-" if to_zero is None else f"{to_zero} s",
-            rollout["cause"],
-        )
-    return table
+def _format_row(rollout: dict[str, Any]) -> Sequence[str]:
+    to_zero = rollout["first_bad_answer_to_zero_weight_seconds"]
+    return (
+        rollout["name"],
+        rollout["outcome"],
+        f"{rollout['peak_weight']}%",
+        str(rollout["user_errors"]),
+        "-" if to_zero is None else f"{to_zero} s",
+    )

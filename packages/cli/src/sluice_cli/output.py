@@ -1,6 +1,6 @@
 """Command output: tables for users and JSON for scripts.
 
-Output to a pipe or file has no line wrapping or frames, so that `grep` finds whole names.
+Output to a pipe or file has no frames and splits no words, so that `grep` finds whole names.
 """
 
 import json
@@ -22,6 +22,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 from sluice.services.messages.text import escape_controls, to_one_line
+from sluice.services.messages.wrapping import MAX_WIDTH, wrap_text
 from typing_extensions import override
 
 UNWRAPPED_WIDTH: Final = 100_000
@@ -103,6 +104,22 @@ def print_line(text: str) -> None:
 def print_text(text: str) -> None:
     """Print text as it is, without markup or wrapping."""
     console.print(text, markup=False, soft_wrap=True)
+
+
+def get_width() -> int:
+    """Return the width for wrapped text, on a terminal and in a log."""
+    return min(console.width, MAX_WIDTH)
+
+
+def print_columns(rows: Sequence[Sequence[str]]) -> None:
+    """Print aligned columns. If they do not fit, print each row as `column: value` pairs."""
+    head, *body = cells = [list(map(to_one_line, row)) for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+    if max(map(len, lines)) > get_width():
+        pairs = (zip(head, row, strict=True) for row in body)
+        lines = [", ".join(f"{key}: {value}" for key, value in row if value) for row in pairs]
+    print_text(wrap_text("\n".join(lines), get_width()))
 
 
 def print_heading(text: str) -> None:

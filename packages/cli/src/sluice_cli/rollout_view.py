@@ -1,4 +1,4 @@
-"""Renders a rollout's view: desired and observed traffic, and each gate's evidence."""
+"""Renders a rollout for --verbose: desired and observed traffic, and each gate's evidence."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -22,7 +22,7 @@ from sluice_cli.output import TitledPanel
 
 MAX_SEGMENT_ROWS = 12
 """The maximum number of segments shown per gate."""
-_PHASE_STYLES = {
+PHASE_STYLES = {
     "Healthy": "bold green",
     "RolledBack": "bold red",
     "RollingBack": "bold red",
@@ -36,7 +36,7 @@ _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "ye
 
 def render_rollout(view: RolloutView) -> RenderableType:
     """Render the full view of one deployment."""
-    body: list[RenderableType] = [format_headline(view), _traffic_table(view)]
+    body: list[RenderableType] = [_format_headline(view), _traffic_table(view)]
     if view["gates"]:
         body.append(_render_gates(view))
     if any("segments" in gate for gate in view["gates"]):
@@ -54,10 +54,10 @@ def render_rollout(view: RolloutView) -> RenderableType:
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 
 
-def format_headline(view: RolloutView) -> Text:
+def _format_headline(view: RolloutView) -> Text:
     """Format the phase and step, with the status message below them."""
     step = view["step"]
-    text = Text(view["phase"], style=_PHASE_STYLES.get(view["phase"], "bold cyan"))
+    text = Text(view["phase"], style=PHASE_STYLES.get(view["phase"], "bold cyan"))
     if step:
         text.append(f"  step {step['index'] + 1}/{step['total']} ({step['title']})", style="cyan")
     text.append(f"\n{name_models(view, view['message'])}", style="default")

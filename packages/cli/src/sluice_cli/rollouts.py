@@ -1,27 +1,43 @@
 """Shows and controls the rollouts of a local installation or a cluster."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from rich.live import Live
 from rich.markup import escape
-from rich.table import Table
 from rich.text import Text
 from sluice.services.installation.target import Target
+from sluice.services.messages.text import to_one_line
+from sluice.services.messages.wrapping import wrap_text
 from sluice.services.rollouts.actions import ActionResult
+from sluice.services.rollouts.next_action import WAIT
+from sluice.services.rollouts.progress_log import ProgressLog
 from sluice.services.rollouts.status import (
+    STOPPED,
     Snapshot,
     is_over,
-    list_views,
+    list_snapshots,
     open_rollouts,
+    read_open_incidents,
     read_snapshot,
     watch_rollout,
 )
-from sluice.services.rollouts.view import RolloutView, describe_overturned, name_models
+from sluice.services.rollouts.summary import RolloutSummary, summarize_rollout
+from sluice.services.rollouts.view import RolloutView
 
 from sluice_cli.options import Output
-from sluice_cli.output import console, err_console, print_json, print_line, print_warning
-from sluice_cli.rollout_view import format_headline, render_rollout
+from sluice_cli.output import (
+    console,
+    get_width,
+    print_columns,
+    print_json,
+    print_line,
+    print_progress,
+    print_text,
+    print_warning,
+)
+from sluice_cli.rollout_summary import choose_style, format_action, render_summary
+from sluice_cli.rollout_view import render_rollout
 
 PROMOTED, ROLLED_BACK, UNDECIDED = 0, 2, 3
 """The exit codes for a rollout with `--exit-code`. Exit code 1 means that the command failed."""
@@ -43,91 +59,113 @@ def report_result(result: ActionResult, output: Output = Output.TEXT) -> int:
 
 
 def show_all(target: Target, output: Output) -> None:
-    """Print one line per deployment."""
+    """Print one line per deployment, and then those that need a person, the most urgent first."""
     rollouts = open_rollouts(target)
-    views = list_views(target, rollouts)
+    snapshots = list_snapshots(target, rollouts)
     if output is Output.JSON:
-        print_json(views)
+        print_json([one.view for one in snapshots])
         return
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("name", "phase", "step", "weight", "stable", "candidate"):
-        table.add_column(column)
-    for view in views:
-        step = view["step"]
-        steps = f"{step['index'] + 1}/{step['total']} {step['title']}" if step else ""
-        weight = f"{view['weight']}%" if view["candidate"] else ""
-        revisions = (Text(name_models(view, view[role] or "")) for role in ("stable", "candidate"))
-        table.add_row(view["name"], view["phase"], steps, weight, *revisions)
-    if views:
-        console.print(table)
-    else:
-        print_line(escape(f"no deployments in {rollouts.place}"))
-    for view in views:
-        for text, style in _list_problems(view):
-            console.print(Text(f"{view['name']}: {text}", style), soft_wrap=True)
+    if not snapshots:
+        print_text(f"no deployments in {rollouts.place}")
+        return
+    incidents = read_open_incidents(rollouts)
+    found = [
+        (one.view, summarize_rollout(one, incidents.get(one.view["name"], ())))
+        for one in snapshots
+        if "status" in one.body
+    ]
+    harmed = {view["name"] for view, one in found if one.alerts and view["phase"] != STOPPED}
+    rows = [_format_row(one.view, is_harmed=one.view["name"] in harmed) for one in snapshots]
+    print_columns([("name", "phase", "step", "weight", "stable", "candidate"), *rows])
+    for view, summary in sorted(found, key=lambda pair: not pair[1].alerts):
+        _print_attention(target, view, summary)
+        if view["phase"] == STOPPED:  # this applies to all of them
+            break
 
 
-def _list_problems(view: RolloutView) -> Iterator[tuple[str, str]]:
-    """Yield what needs attention, with its style."""
-    if waiting := view.get("governance", {}).get("waiting"):
-        command = view["governance"]["command"]
-        yield f"{waiting} is waiting for clearance; see `{command}`", "yellow"
-    if overturned := describe_overturned(view):
-        yield overturned, "red"
-    if view["outage"]:
-        yield f"outage: {view['outage']}", "red"
-    if view.get("stream", {}).get("lagging"):
-        yield f"stream: {view['stream']['message']}", "red"
+def _format_row(view: RolloutView, *, is_harmed: bool) -> Sequence[str]:
+    step = view["step"]
+    return (
+        view["name"],
+        view["phase"] + (" (!)" if is_harmed else ""),
+        f"{step['index'] + 1}/{step['total']} {step['title']}" if step else "",
+        f"{view['weight']}%" if view["candidate"] else "",
+        *(view["modelNames"].get(view[role], "") for role in ("stable", "candidate")),
+    )
 
 
-def show(target: Target, name: str, output: Output) -> int:
+def _print_attention(target: Target, view: RolloutView, summary: RolloutSummary) -> None:
+    if summary.action is None or (
+        summary.action is WAIT and not (summary.alerts or summary.blockers)
+    ):
+        return
+    lines = (*(summary.alerts or summary.outcome[:1]), *summary.blockers)
+    text = wrap_text(f"\n{view['name']}: " + "\n  ".join(map(to_one_line, lines)), get_width())
+    console.print(Text(text, choose_style(view, summary)), soft_wrap=True)
+    print_text(format_action(target, summary.action, get_width()))
+
+
+def show(target: Target, name: str, output: Output, *, verbose: bool = False) -> int:
     """Print the status of a rollout, and return the code for `--exit-code`."""
     latest = read_snapshot(target, open_rollouts(target), name)
     if output is Output.JSON:
         print_json(latest.view)
     else:
-        console.print(render_rollout(latest.view))
+        _print_rollout(target, latest, verbose=verbose)
     return exit_code(latest)
 
 
-def follow(target: Target, name: str, timeout: str) -> int:
+def _print_rollout(
+    target: Target, latest: Snapshot, *, verbose: bool, has_incidents: bool = True
+) -> None:
+    incidents = read_open_incidents(open_rollouts(target)) if has_incidents else {}
+    summary = summarize_rollout(latest, incidents.get(latest.view["name"], ()))
+    console.print(render_summary(target, latest.view, summary, get_width()), soft_wrap=True)
+    if verbose:
+        console.print("", render_rollout(latest.view | ({} if summary.gates else {"gates": []})))
+
+
+def follow(target: Target, name: str, timeout: str, *, verbose: bool = False) -> int:
     """Show a rollout until it settles, and return the code for `--exit-code`."""
     snapshots = watch_rollout(target, name, timeout)
     latest = next(snapshots)
-    with show_changes(latest.view) as update:
-        for latest in snapshots:
-            update(latest.view)
+    try:
+        with show_changes(target, verbose=verbose) as update:
+            update(latest)
+            for latest in snapshots:
+                update(latest)
+    finally:  # Ctrl-C and errors must not wait for another request
+        _print_rollout(target, latest, verbose=verbose, has_incidents=latest.is_settled)
     return exit_code(latest)
 
 
 @contextmanager
-def show_changes(first: RolloutView) -> Iterator[Callable[[RolloutView], None]]:
-    """Show a live view on a terminal. Otherwise log each phase and step, then the final view."""
-    if console.is_terminal:
-        with Live(render_rollout(first), console=console) as live:
-            yield lambda view: live.update(render_rollout(view))
+def show_changes(
+    target: Target | None, *, verbose: bool = False
+) -> Iterator[Callable[[Snapshot], None]]:
+    """Show a live view on a terminal, or else log the progress. Advice needs a target."""
+    log = ProgressLog()
+
+    def write(latest: Snapshot) -> None:
+        summary = summarize_rollout(latest)
+        if is_over(latest.view) or not (lines := log.select_lines(latest, summary)):
+            return
+        if verbose:
+            lines += (f"{one['name']}: {one['explanation']}" for one in latest.view["gates"])
+        print_progress(wrap_text("\n  ".join(map(to_one_line, lines)), get_width(), "    "))
+        if target and summary.action and summary.action is not WAIT:
+            print_progress(format_action(target, summary.action, get_width()))
+
+    def redraw(latest: Snapshot) -> None:
+        view, size = latest.view, (get_width(), console.height)
+        summary = render_summary(target, view, summarize_rollout(latest), *size)
+        live.update(render_rollout(view) if verbose else summary)
+
+    if not console.is_terminal:
+        yield write
         return
-    last = first
-    shown: tuple[object, ...] = ()
-
-    def update(view: RolloutView) -> None:
-        nonlocal last, shown
-        governance = view.get("governance", {})
-        awaited = governance["unmet"] if governance.get("waiting") else None
-        last, where = view, (view["phase"], (view["step"] or {}).get("index"), awaited)
-        if where != shown and not is_over(view):
-            line = format_headline(view).plain.replace("\n", ": ")
-            line += (
-                f". See `{governance['command']}`" if awaited and "command" in governance else ""
-            )
-            err_console.print(line, markup=False, soft_wrap=True)
-        shown = where
-
-    update(first)
-    try:
-        yield update
-    finally:
-        console.print(render_rollout(last))
+    with Live(console=console, transient=True) as live:
+        yield redraw
 
 
 def exit_code(snapshot: Snapshot) -> int:

@@ -141,6 +141,7 @@ class Deployments(ClientBase):
             manifest: The path of a YAML file, one object as a dict, or a list of objects.
         """
         from sluice.services.approvals.attach import attach_to_deployments
+        from sluice.services.approvals.pinning import pin_digests
         from sluice.services.installation.choice import choose_installation
         from sluice.services.messages.notices import inform
         from sluice.services.rollouts.waiting import find_desired
@@ -149,6 +150,7 @@ class Deployments(ClientBase):
         installation, base = choose_installation(target), file.parent if file else Path.cwd()
         if wanted.deployments:
             installation.check_workspace(self._workspace)
+        wanted = pin_digests(target, wanted, self._workspace)
         announce = inform if target.is_cluster else lambda _: None
         target = installation.apply(
             wanted, source=str(file or "manifest"), base=base, on_applied=announce

@@ -24,6 +24,7 @@ from sluice.errors import (
 from sluice.services.installation.target import Target
 from sluice.services.messages import notices
 from sluice.services.messages.python_wording import render
+from sluice.services.messages.wrapping import wrap_text
 
 if TYPE_CHECKING:
     from sluice.services.history.source import ReplayedAttempt
@@ -281,6 +282,9 @@ def show_progress(*, is_shown: bool) -> Iterator[None]:
     if not is_shown:
         yield
         return
-    listener = notices.Listener(inform=lambda text: print(render(text), file=sys.stderr))  # noqa: T201 - requested
-    with notices.listen(listener):
+
+    def show(text: str) -> None:
+        print(wrap_text(render(text), indent="    "), file=sys.stderr)  # noqa: T201 - requested
+
+    with notices.listen(notices.Listener(inform=show)):
         yield

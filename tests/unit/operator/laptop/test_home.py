@@ -127,6 +127,9 @@ def test_an_action_targets_an_existing_revision(serving):
     serving.apply(wanted("v1", name="fraud"))
     with raises(SpecError, "NoRevision", "fraud", "pause"):
         serving.rollouts.revision_for("fraud", ActionVerb.PAUSE)
+    for verb in (ActionVerb.PROMOTE_FULL, ActionVerb.SKIP_STEP):
+        with pytest.raises(SpecError, match=r"nothing to (promote|skip)$"):
+            serving.rollouts.revision_for("fraud", verb)
 
 
 def test_actions_are_listed_in_request_order(home):

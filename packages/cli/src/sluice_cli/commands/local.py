@@ -1,5 +1,6 @@
 """`sluice up`, `down`, `apply` and `delete`: run local mode, and manage deployments."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -81,11 +82,13 @@ def apply(
 ) -> None:
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
     from sluice.services.approvals.attach import attach_to_deployments
+    from sluice.services.approvals.pinning import pin_digests
 
+    pin = partial(pin_digests, target)
     if target.is_cluster:
         from sluice.services.installation.cluster.apply import apply_file
 
-        target, deployments = apply_file(file, target, lambda name: _print(f"{name} applied"))
+        target, deployments = apply_file(file, target, lambda name: _print(f"{name} applied"), pin)
         attach_to_deployments(target, deployments)
         for name in deployments:
             _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
@@ -96,7 +99,7 @@ def apply(
     from sluice.services.installation.object_names import DEPLOYMENT
 
     with report_new_home(target):
-        names = apply_locally(file, target.home)
+        names = apply_locally(file, target.home, pin)
         for name in names:
             _print(f"{name} applied")
         deployments = [one.partition("/")[2] for one in names if one.startswith(DEPLOYMENT)]

@@ -35,7 +35,10 @@ ExitCodeOption = Annotated[
         " unavailable or late labels contradict its promotion, 3 if the outcome is still pending",
     ),
 ]
-
+VerboseOption = Annotated[
+    bool,
+    typer.Option("--verbose", "-v", help="also show statistics, segments and stream workers"),
+]
 ActionExitCodeOption = Annotated[
     bool,
     typer.Option(
@@ -94,11 +97,12 @@ def get(
     name: NameArgument,
     exit_code: ExitCodeOption = False,
     output: OutputOption = Output.TEXT,
+    verbose: VerboseOption = False,
 ) -> None:
-    """Show the status of a rollout and the reason for it."""
+    """Show the outcome of a rollout, one line per gate, and what to do next."""
     from sluice_cli.rollouts import show
 
-    code = show(target, name, output)
+    code = show(target, name, output, verbose=verbose)
     raise typer.Exit(code if exit_code else 0)
 
 
@@ -111,11 +115,12 @@ def watch(
     timeout: Annotated[
         str, typer.Option(help="stop after this time, such as 30m; no limit by default")
     ] = "",
+    verbose: VerboseOption = False,
 ) -> None:
     """Watch a rollout until it settles. Ctrl-C stops watching, but not the rollout."""
     from sluice_cli.rollouts import follow
 
-    code = follow(target, name, timeout)
+    code = follow(target, name, timeout, verbose=verbose)
     raise typer.Exit(code if exit_code else 0)
 
 

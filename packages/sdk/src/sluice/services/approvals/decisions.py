@@ -209,10 +209,16 @@ def record_decision(target: Target, request: ApprovalRequest, intent: Intent) ->
         has_ended = is_sign_off and not list_missing_sign_off(now, request.digest)
         return has_ended or _shows(now, decision.name)
 
-    body = place.wait_until(name, is_counted)
+    body = place.wait_until(name, lambda now: is_counted(now) and _is_logged(now))
     subject = find_subject(place, body, stable=request.is_stable)
     unmet = tuple(one for one in subject.conditions if not one.met) if subject else ()
     return DecisionResult(decision=decision, counted=is_counted(body), unmet=unmet)
+
+
+def _is_logged(body: Object) -> bool:
+    """Return whether the audit log has every decision, which takes the controller another pass."""
+    requirements = get_governance(body).get("requirements", ())
+    return all(one["met"] for one in requirements if one["name"] == "AuditLog")
 
 
 def is_recorded(request: ApprovalRequest, intent: Intent) -> bool:

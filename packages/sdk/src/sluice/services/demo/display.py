@@ -15,7 +15,8 @@ from sluice.services.demo.rollout import FinishedRollout, is_paused_by_outage, r
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.view import RolloutView, build_view
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.view import build_view
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,9 +67,10 @@ class RolloutSeries:
         self.generator.is_slowed = is_paused_by_outage(status)
         update()
 
-    def read_view(self) -> RolloutView:
+    def read_snapshot(self) -> Snapshot:
         """Return the current state of the deployment, which is already serving."""
-        return build_view(self.site.rollouts.find(self.scenario.deployment))
+        body = self.site.rollouts.find(self.scenario.deployment)
+        return Snapshot(body=body, view=build_view(body))
 
 
 class Display(Protocol):
@@ -80,6 +82,10 @@ class Display(Protocol):
 
     def show_line(self, text: str) -> None:
         """Show a line of text."""
+        ...
+
+    def show_command(self, purpose: str, command: str) -> None:
+        """Show a command that the user can copy."""
         ...
 
     def show_activity(self, text: str) -> AbstractContextManager[object]:

@@ -53,8 +53,8 @@ def run_demo(project: Path, out: Path, port: int, display: Display) -> None:
         target.format_command(one, "--workspace", str(out / "workspace"))
         for one in ("console", "up")
     )
-    display.show_line(f"to open the console again: {reopen}")
-    display.show_line(f"to serve its model again: {resume}")
+    display.show_command("to open the console again", reopen)
+    display.show_command("to serve its model again", resume)
     _check_last_outcome(series, target, out)
 
 

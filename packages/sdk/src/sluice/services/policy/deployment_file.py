@@ -17,6 +17,7 @@ from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
+from sluice.services.approvals.attach import is_governed
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
@@ -30,6 +31,7 @@ from sluice.services.policy.default_policy import (
 )
 from sluice.services.policy.label_options import resolve_default, warn_about_retention
 from sluice.services.project import require_name
+from sluice.services.rollouts.status import open_rollouts
 
 _TEXT: Final = """\
 # How {name} is served, and how new versions are rolled out.
@@ -38,9 +40,9 @@ apiVersion: sluice.dev/v1alpha1
 kind: ModelDeployment
 metadata: {{{metadata}}}
 spec:
-  # To roll out a new version, change this URI and apply the file again.
+  # To roll out a new version, change {pinned} and apply the file again.
   # With models:/{name}@challenger, a rollout starts whenever that alias moves.
-  model: {{uri: {uri}}}
+  model: {{uri: {uri}{digest}}}
   # The first version serves all requests at once. A later one first gets copies of the requests,
   # then 10% and 50% of the traffic. `sluice rollout plan -f {file}{where}` explains the steps.
 {labels}
@@ -106,12 +108,14 @@ def write_deployment(
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
             gate = build_default_gate(package, has_labels=has_labels, labels=labels)
+            digest = package.digest if is_governed(open_rollouts(target), {}) else ""
         namespace, needs_token = inspect_cluster(registry)
     file = file or Path(f"{name}.yaml")
     text = format_deployment(
         name,
         uri,
         gate,
+        digest=digest,
         file=file,
         namespace=namespace,
         needs_token=needs_token,
@@ -169,6 +173,7 @@ def format_deployment(
     uri: str,
     gate: QualityGate,
     *,
+    digest: str = "",
     file: Path = Path(),
     namespace: str = "",
     needs_token: bool = False,
@@ -184,6 +189,8 @@ def format_deployment(
         metadata=f'name: {name}, namespace: "{namespace}"' if namespace else f"name: {name}",
         usage=(_IN_CLUSTER if namespace else _ANYWHERE).format(file=shown, where=where),
         uri=uri,
+        digest=f', digest: "{digest}"' if digest else "",
+        pinned="this URI, update or remove the digest," if digest else "this URI",
         file=shown,
         where=where,
         access="" if needs_token else "# ",

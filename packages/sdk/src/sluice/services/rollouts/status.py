@@ -2,12 +2,14 @@
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 
+from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
 from sluice_core.phase import DEGRADED, IDLE_PHASES
-from sluice_kube.errors import ExternalError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
+from sluice_kube.errors import ClusterError, ExternalError
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 
@@ -50,12 +52,26 @@ def open_rollouts(target: Target) -> Rollouts:
     return choose_installation(target).open_rollouts()
 
 
-def list_views(target: Target, rollouts: Rollouts) -> list[RolloutView]:
-    """Return the view of each deployment."""
+def list_snapshots(target: Target, rollouts: Rollouts) -> list[Snapshot]:
+    """Read all deployments."""
     return [
-        _observed_view(target, body) if "status" in body else _pending_view(body)
+        Snapshot(
+            body=body,
+            view=_observed_view(target, body) if "status" in body else _pending_view(body),
+        )
         for body in rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
     ]
+
+
+def read_open_incidents(rollouts: Rollouts) -> dict[str, list[Object]]:
+    """Return the unresolved warnings by deployment, or none if the user cannot list incidents."""
+    found: dict[str, list[Object]] = {}
+    with suppress(ClusterError):
+        for body in rollouts.cluster.list(INCIDENT, rollouts.namespace):
+            status = body.get("status") or {}
+            if status.get("severity") == "warning" and status.get("state") != IncidentState.CLOSED:
+                found.setdefault(body.get("spec", {}).get("deployment"), []).append(body)
+    return found
 
 
 def list_current_views(target: Target) -> list[RolloutView]:
@@ -97,8 +113,7 @@ def watch_rollout(target: Target, name: str, timeout: str) -> Iterator[Snapshot]
             return
         if deadline is not None and time.monotonic() > deadline:
             raise ExternalError(
-                f"{name}: timed out after {timeout}, still in phase {latest.view['phase']}:"
-                f" {latest.view['message']}",
+                f"{name}: timed out after {timeout}, still in phase {latest.view['phase']}",
                 code="RolloutTimeout",
             )
         time.sleep(choose_installation(target).refresh_seconds)

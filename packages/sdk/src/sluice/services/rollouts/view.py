@@ -227,9 +227,19 @@ def get_desired_weight(view: RolloutView, role: str) -> int:
     return int({"candidate": view["weight"], "stable": 100 - view["weight"]}.get(role, 0))
 
 
+def find_condition(view: RolloutView, kind: str) -> dict[str, Any]:
+    """Return the condition of a type, which is empty if the deployment has none."""
+    return next((one for one in view["conditions"] if one["type"] == kind), {})
+
+
 def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
-    """Return the conditions that add to the status message, each with a label."""
-    return [
+    """Return the conditions that add to the status message, each with a label.
+
+    In a note, a false `status` marks a problem.
+    """
+    limit = find_condition(view, "ScalingLimited")
+    scaling = [("scaling", limit | {"status": False})] if limit.get("status") else []
+    return scaling + [
         (_NOTES[one["type"]], one)
         for one in view["conditions"]
         if one["type"] in _NOTES

@@ -1,6 +1,5 @@
 """Waits until one particular model serves, and reports what the rollout is waiting for."""
 
-import re
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -20,12 +19,20 @@ from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.stored_text import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
+from sluice.services.rollouts.gate_line import describe_gate
+from sluice.services.rollouts.progress_log import ProgressLog, list_progress
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
+    Snapshot,
     is_over,
     is_rejected,
     is_up_to_date,
     open_rollouts,
+)
+from sluice.services.rollouts.summary import (
+    describe_exposure,
+    find_deciding_gate,
+    summarize_rollout,
 )
 from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned, name_models
 
@@ -47,10 +54,9 @@ _PAUSES: Final = {
     "Incompatible": (
         "Call `client.deploy(model, policy={'compatibility': {'accept': [...]}})`, or `abort()`"
     ),
-    "TradeOff": "",
-    "Overturned": "",
+    **dict.fromkeys(("TradeOff", "Overturned"), "Call `accept()` or `abort()`"),
 }
-"""Advice for the pauses that `resume` does not end, unless their message already has it."""
+"""Advice for the pauses that `resume` does not end."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -305,9 +311,12 @@ def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
     if past and past["revision"]["name"] in view["rejected"]:
         was_promoted = past["outcome"] == Outcome.PROMOTED
         cause = "its promotion was undone" if was_promoted else name_models(view, past["cause"])
+        is_latest = past["number"] == view["attempt"]
+        if past.get("code") == "GateHarm" and is_latest and (gate := find_deciding_gate(body)):
+            cause = f"Gate {gate['name']} proved that {describe_gate(gate).text}"
         raise RolloutError(
-            f"{subject} was rolled back: {cause}. Call `explain()` for the evidence, or `retry()`"
-            " to roll it out again",
+            f"{subject} was rolled back: {cause}. {describe_exposure(past['peakWeight'])} Call"
+            " `explain()` for the evidence, or `retry()` to roll it out again",
             code="RolledBack",
         )
     raise _build_superseded_error(body, model)
@@ -333,17 +342,24 @@ class _Reporter:
         self._target, self._name = target, name
         self._first_seen: dict[object, float] = {}
         self._warned: set[object] = set()
+        self._log = ProgressLog()
 
     def report(self, body: Object, view: RolloutView | None) -> str:
         """Report the state if it is new, and return it with any advice."""
         if view is None:
             where: tuple[object, ...] = ()
             state = f"Pending: {PENDING_MESSAGE}"
+            news = [] if where in self._first_seen else [state]
         else:
             where = (view["phase"], (view["step"] or {}).get("index"), body["status"].get("code"))
-            state = f"{view['phase']}: " + parse_stored(name_models(view, view["message"]))
-        if where not in self._first_seen:
-            inform(f"{self._name}: " + state)
+            snapshot = Snapshot(body=body, view=view)
+            summary = summarize_rollout(snapshot)
+            remedies = dict.fromkeys(one.remedy for one in summary.gates if one.remedy)
+            lines = (*list_progress(summary), *remedies)
+            state = parse_stored("; ".join(line.removesuffix(".") for line in lines))
+            news = self._log.select_lines(snapshot, summary)
+        if news:
+            inform(f"{self._name}: " + parse_stored("\n  ".join(news)))
         advice, is_stuck = self._find_obstacle(body, view, self._measure_age(where))
         state += ". " + advice if advice else ""
         if is_stuck and where not in self._warned:
@@ -371,8 +387,7 @@ class _Reporter:
             return "" if code in _NEED_PEOPLE else "Call `resume()`, `skip()` or `abort()`", True
         if code != "WaitingForGates":
             return "", age >= SLOW_SECONDS and code not in _TIMERS
-        named = set(re.findall(r"[\w-]+", view["message"]))
-        counts = [(g["name"], g.get("samples", 0)) for g in view["gates"] if g["name"] in named]
+        counts = [(g["name"], g["samples"]) for g in body["status"].get("gates", ()) if "wait" in g]
         idle = [self._measure_age((view["attempt"], *count)) >= IDLE_SECONDS for count in counts]
         advice = (
             "Gates need traffic, and a quality gate also needs labels: send them with"

@@ -32,10 +32,13 @@ _KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *K
 
 
 def apply_file(
-    file: Path, target: Target, on_applied: Callable[[str], None]
+    file: Path,
+    target: Target,
+    on_applied: Callable[[str], None],
+    prepare: Callable[[Documents], Documents],
 ) -> tuple[Target, list[str]]:
     """Apply the objects in a file. Return the target with their namespace, and the deployments."""
-    wanted = load_documents(file)
+    wanted = prepare(load_documents(file))
     target = apply_documents(wanted, str(file), target, on_applied)
     return target, [one.metadata.name for one in wanted.deployments]
 

@@ -1,6 +1,6 @@
 """Applies and deletes the objects of a state directory."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,9 +29,11 @@ from sluice.services.installation.object_names import DEPLOYMENT, parse_object_n
 from sluice.services.messages.notices import warn, warn_about_cluster
 
 
-def apply_file(file: Path, folder: Path) -> list[str]:
+def apply_file(
+    file: Path, folder: Path, prepare: Callable[[Documents], Documents] = lambda wanted: wanted
+) -> list[str]:
     """Apply the objects in a file, and return their names as `KIND/NAME`."""
-    wanted = load_documents(file)
+    wanted = prepare(load_documents(file))
     is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
     return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
 

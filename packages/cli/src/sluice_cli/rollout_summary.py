@@ -1,0 +1,89 @@
+"""Renders the default view of a rollout, within 100 columns and without statistics."""
+
+from collections.abc import Iterator, Sequence
+
+from rich.text import Text
+from sluice.services.installation.target import Target
+from sluice.services.messages.text import to_one_line
+from sluice.services.messages.wrapping import wrap_command, wrap_text
+from sluice.services.rollouts.gate_line import GateLine
+from sluice.services.rollouts.next_action import NextAction
+from sluice.services.rollouts.summary import RolloutSummary
+from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight
+
+from sluice_cli.rollout_view import PHASE_STYLES
+
+MAX_NAME_COLUMN = 24
+"""A longer name of a gate does not widen the column for the others."""
+_STYLES = {"bad": "bold red", "warn": "yellow", "active": "cyan", "good": "green", "plain": ""}
+
+
+def render_summary(
+    target: Target | None, view: RolloutView, summary: RolloutSummary, width: int, height: int = 0
+) -> Text:
+    """Render a rollout, with advice for `target`. Omit the last gates if they exceed `height`."""
+
+    def wrap(texts: Sequence[str], style: str = "") -> list[Text]:
+        return [Text(wrap_text(to_one_line(one), width), style) for one in texts if one]
+
+    head = [
+        *wrap([f"{view['name']}: {summary.state}"], choose_style(view, summary)),
+        *wrap(summary.alerts, "red"),
+        *wrap(summary.outcome),
+        *wrap(summary.blockers, "yellow"),
+    ]
+    facts = wrap([*_list_revisions(view), *summary.notes])
+    advice = target and summary.action and format_action(target, summary.action, width)
+    action = [Text(advice, "bold")] if advice else []
+    gates = list(_render_gates(summary.gates, width))
+    for count in range(len(gates), -1, -1):
+        more = f"and {len(gates) - count} more" if gates[count:] else ""
+        blocks = (head, [*gates[:count], *wrap([more, summary.timeout])], facts, action)
+        text = Text("\n\n").join(Text("\n").join(block) for block in blocks if block)
+        if not height or text.plain.count("\n") < height:
+            break
+    return text
+
+
+def choose_style(view: RolloutView, summary: RolloutSummary) -> str:
+    """Return the colour of a state. Only harm to clients now is red."""
+    if summary.alerts:
+        return "bold red"
+    if summary.blockers or view["phase"] == "RolledBack":
+        return "bold yellow"
+    return PHASE_STYLES.get(view["phase"], "bold cyan")
+
+
+def format_action(target: Target, action: NextAction, width: int) -> str:
+    """Format an instruction, with its command on a separate line."""
+    if not action.words:
+        return wrap_text(f"Next: {action.text}.", width)
+    command = wrap_command(target.format_command(*action.words), width)
+    return f"{wrap_text(f'Next: {action.text}:', width)}\n{command}"
+
+
+def _render_gates(gates: Sequence[GateLine], width: int) -> Iterator[Text]:
+    names = max((len(one.name) for one in gates if len(one.name) <= MAX_NAME_COLUMN), default=0)
+    labels = max((len(one.label) for one in gates), default=0)
+    indent = names + labels + 4
+    for one in gates:
+        line = f"{one.name:{names}}  {one.label:{labels}}  {to_one_line(one.text)}"
+        wrapped = wrap_text(line, width, " " * (indent if indent < width / 2 else 2))
+        yield Text(wrapped, _STYLES[one.tone])
+
+
+def _list_revisions(view: RolloutView) -> Iterator[str]:
+    observed = view["observed"]
+    for role in (*ROLES, "standby"):
+        if not (name := view.get(role)):
+            continue
+        desired = get_desired_weight(view, role)
+        weight = observed["weights"].get(name, 0) if observed else None
+        mirror = observed["mirror"].get(name) if observed else None
+        facts = (
+            "traffic unknown" if weight is None else f"{weight}% of the traffic",
+            f"{desired}% desired" if weight not in {None, desired} else "",
+            f"copies of {mirror}%" if mirror else "",
+            "" if name in view["ready"] else "not ready",
+        )
+        yield f"{role}: {view['modelNames'][name]} ({name}), {', '.join(filter(None, facts))}"

@@ -1,0 +1,131 @@
+"""Chooses the one action that the state of a deployment calls for."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sluice_core.phase import Phase
+from sluice_kube.resources import Object, name_of
+from sluice_operator.rollout.status import PauseReason
+
+from sluice.services.rollouts.gate_line import GateLine, needs_labels
+from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
+from sluice.services.rollouts.view import find_condition
+
+
+@dataclass(frozen=True, slots=True)
+class NextAction:
+    """An instruction, and the words of the `sluice` command that follows it, if any."""
+
+    text: str
+    words: Sequence[str] = ()
+
+
+WAIT: Final = NextAction("wait; the rollout continues automatically")
+_RESUME: Final = ("when you are ready, continue the rollout", "rollout resume")
+_APPROVE: Final = ("if the candidate may continue, approve this step", "rollout promote")
+_ACTIONS: Final[dict[str, tuple[str, str]]] = {
+    PauseReason.MANUAL: _RESUME,
+    PauseReason.STEP: _RESUME,
+    PauseReason.UNAPPROVED: _APPROVE,
+    PauseReason.TRADE_OFF: (
+        "abort the rollout or, if this is intended, accept it",
+        "rollout accept",
+    ),
+    PauseReason.OVERTURNED: ("unless the new labels are wrong, roll back", "rollout abort"),
+    PauseReason.INCOMPATIBLE: ("unless clients are ready for this, roll back", "rollout abort"),
+    PauseReason.UNPROVEN: ("send more requests and labels, and the rollout resumes", ""),
+    PauseReason.TRAFFIC_DRIFT: ("repair the router, and the rollout resumes automatically", ""),
+    PauseReason.SHARED_OUTAGE: ("wait; the rollout resumes when both models have recovered", ""),
+    "WaitingForApproval": _APPROVE,
+    "WaitingForSignOff": ("test the candidate, then see how to sign off", "approvals"),
+    "PreviewUnavailable": ("fix the cause, so that testers reach the candidate", ""),
+    "Suspended": ("to continue, remove spec.suspend and apply the deployment again", ""),
+    Phase.FAILED: ("fix the cause, then start the model again", "rollout retry"),
+    Phase.ROLLED_BACK: (
+        "apply a fixed model, or the stable one. For the evidence",
+        "rollout explain",
+    ),
+    Phase.ROLLING_BACK: ("wait; the rollback finishes automatically", ""),
+}
+"""The instruction and the command for a pause reason, a status code or a phase."""
+
+
+def choose_action(
+    snapshot: Snapshot, gates: Sequence[GateLine], incidents: Sequence[Object]
+) -> NextAction | None:
+    """Return the most urgent action, or None if a settled deployment needs none."""
+    actions = (
+        *_protect_clients(snapshot, incidents),
+        *_decide(snapshot),
+        *_supply_gates(snapshot, gates),
+    )
+    is_over = snapshot.is_settled or snapshot.view["phase"] == Phase.TERMINATING
+    return next(iter(actions), None if is_over else WAIT)
+
+
+def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[NextAction]:
+    view, name = snapshot.view, snapshot.view["name"]
+    if view["phase"] == STOPPED:
+        yield NextAction("start Sluice", ("up",))
+    if view["outage"] and view["phase"] != Phase.TERMINATING:
+        if find_condition(view, "Paused").get("reason") == PauseReason.STABLE_AWAY:
+            text = "repair the stable model or, if you cannot, promote the unproven candidate"
+            yield NextAction(text, ("rollout", "promote", name, "--full"))
+        yield NextAction("unless the model is restarting, fix the cause or apply a working model")
+    if view.get("followUp", {}).get("overturned"):
+        if view["candidate"]:
+            text = "let this rollout finish, or abort it and then undo the promotion"
+            yield NextAction(text, ("rollout", "abort", name))
+        text = "unless you accept this model, return to the previous one"
+        yield NextAction(text, ("rollout", "undo", name))
+    if not (view["candidate"] or view.get("governance", {}).get("waiting")):  # may be the remedy
+        yield from _investigate(snapshot, incidents)
+
+
+def _investigate(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[NextAction]:
+    for one in incidents:
+        yield NextAction("see the cause and the remedies", ("incidents", "get", name_of(one)))
+    if find_condition(snapshot.view, "MonitorOk").get("reason") == "Alarm":
+        yield NextAction("see what has changed", ("monitor", snapshot.view["name"]))
+    if snapshot.view.get("stream", {}).get("lagging"):
+        words = ("rollout", "get", snapshot.view["name"], "--verbose")
+        yield NextAction("see which stream worker is behind", words)
+
+
+def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
+    view, status, name = snapshot.view, snapshot.body["status"], snapshot.view["name"]
+    review = NextAction("see the evidence and how to approve", ("approvals", name))
+    if not is_up_to_date(snapshot.body):
+        yield NextAction("wait for the controller to process the change")
+    if view.get("governance", {}).get("waiting"):
+        rejected = NextAction("apply another model. For the approvers' reasons", review.words)
+        yield rejected if is_rejected(view) else review
+    for key in ((status.get("pause") or {}).get("reason"), status.get("code"), view["phase"]):
+        if key in _ACTIONS:
+            text, command = _ACTIONS[key]
+            yield NextAction(text, (*command.split(), name) if command else ())
+    if find_condition(view, "Stalled")["status"] or view["error"]:
+        yield NextAction("fix the problem above")
+    approved = find_condition(view, "Approved")
+    is_unmet = not approved.get("status", True) or view.get("governance", {}).get("unmet")
+    if is_unmet and not view["candidate"] and approved.get("reason") != "Frozen":
+        yield review
+
+
+def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[NextAction]:
+    status = snapshot.body["status"]
+    if not status.get("candidate"):
+        return
+    if status.get("code") in {"WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics"}:
+        yield NextAction("restore the data of the gates, and the rollout continues automatically")
+    yield from (NextAction(line.remedy) for line in lines if line.remedy)
+    waiting = (one for one in status.get("gates", ()) if "wait" in one)
+    empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
+    if not all(map(needs_labels, empty)):
+        yield NextAction("make sure that the deployment receives requests")
+    elif empty:
+        yield NextAction("send requests, and submit their labels", ("ledger", "label", "FILE"))
+    if status.get("code") == PauseReason.INCONCLUSIVE:
+        words = ("rollout", "resume", snapshot.view["name"])
+        yield NextAction("abort the rollout, or give the gates more time", words)

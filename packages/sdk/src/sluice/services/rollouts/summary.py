@@ -1,0 +1,269 @@
+"""A rollout in plain words: its outcome, one line per gate, and the next action."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
+from sluice_core.model_name import format_model
+from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_kube.resources import Object, name_of
+
+from sluice.services.history.outcome import ENDINGS
+from sluice.services.rollouts.gate_line import GateLine, describe_gate, describe_timeout
+from sluice.services.rollouts.next_action import NextAction, choose_action
+from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
+from sluice.services.rollouts.status import (
+    PENDING_MESSAGE,
+    STOPPED,
+    Snapshot,
+    is_rejected,
+    is_up_to_date,
+)
+from sluice.services.rollouts.view import find_condition, list_notes, name_models
+
+_REPLACED: Final = frozenset(
+    {
+        *("GateHarm", "Inconclusive", "TradeOff", "Overturned", "Accepted", "WaitingForGates"),
+        *("WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics", "WaitingForClearance"),
+        *("StepStarted", "RolloutStarted", "Initializing", "WaitingForReady", "Promoting"),
+        *("Promoted", "WaitingForApproval", "WaitingForResume", "Reverted", "Superseded"),
+        *("WaitingForRouter", "NotCleared"),
+    }
+)
+"""The codes of messages whose content is in the outcome, the gates or the next action."""
+_ACTIVITIES: Final[dict[str, str]] = {
+    "WaitingForApproval": "is waiting for approval to continue",
+    "WaitingForSignOff": "is waiting for a tester's sign-off",
+    "WaitingForMetricsSource": "gets no traffic until its gates receive data",
+    "WaitingForMetrics": "is waiting, because a gate receives no data",
+    "WaitingForRouter": "is waiting for the router to apply the traffic split",
+    Phase.INITIALIZING: "is starting as the first model",
+    Phase.PREPARING: "is starting",
+    Phase.SHADOWING: "is being tested on copies of the requests",
+    Phase.PROMOTING: "is being promoted",
+    Phase.FAILED: "failed to start, so no requests are served",
+}
+"""What the candidate is doing, by status code or else by phase."""
+_TONES: Final = ("bad", "warn", "active", "good", "plain")
+"""The order of the gates."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutSummary:
+    """What a terminal shows by default."""
+
+    state: str
+    """The phase, with the step and anything that the phase would hide."""
+    alerts: Sequence[str]
+    """What harms clients now."""
+    outcome: Sequence[str]
+    gates: Sequence[GateLine]
+    timeout: str
+    blockers: Sequence[str]
+    """Errors, and the governance requirements that are neither met nor waived."""
+    notes: Sequence[str]
+    action: NextAction | None
+
+
+def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> RolloutSummary:
+    """Describe a deployment, given its open incidents."""
+    view, status = snapshot.view, snapshot.body["status"]
+    now, is_stopped = datetime.fromisoformat(view["at"]), view["phase"] == STOPPED
+    timed = status | {"code": ""} if is_stopped else status
+    gates = [describe_gate(one, timed, now) for one in list_current_gates(snapshot.body)]
+    gates.sort(key=lambda line: _TONES.index(line.tone))
+    alerts = list(_list_alerts(snapshot, incidents))
+    blockers = list(_list_blockers(snapshot))
+    state = view["phase"]
+    if (step := view["step"]) and status.get("goingBack") is None and state != Phase.PREPARING:
+        state += f", step {step['index'] + 1} of {step['total']}"
+    elif state in {Phase.HEALTHY, Phase.BAKING} and (alerts or blockers):
+        state += ", but needs attention"
+    outcome = list(filter(None, _describe_outcome(snapshot)))
+    return RolloutSummary(
+        state=state,
+        alerts=alerts,
+        outcome=[f"Last status: {outcome[0]}", *outcome[1:]] if is_stopped and outcome else outcome,
+        gates=gates,
+        timeout=describe_timeout(timed, now),
+        blockers=blockers,
+        notes=list(_list_notes(snapshot)),
+        action=choose_action(snapshot, gates, incidents),
+    )
+
+
+def list_current_gates(body: Object) -> Sequence[Object]:
+    """Return the gates, unless the status has kept those of a model that is no longer desired."""
+    status = body["status"]
+    last = (status.get("history") or [{}])[-1]
+    is_promoted = last.get("outcome") == Outcome.PROMOTED
+    if status.get("candidate"):
+        is_current = not status.get("goingBack")
+    elif _find_held(status):
+        is_current = False
+    elif status["phase"] == Phase.ROLLED_BACK:
+        is_current = not is_promoted and last is _find_rejection(body)
+    else:
+        is_current = is_promoted
+    return status.get("gates", ()) if is_current else ()
+
+
+def _find_held(status: Object) -> Object:
+    return ((status.get("governance") or {}).get("waiting") or {}).get("revision") or {}
+
+
+def _find_rejection(body: Object) -> Object:
+    """Return the last attempt of the desired model, which was rolled back. It may be unknown."""
+    status = body["status"]
+    version = (status.get("registry") or {}).get("version") or {}
+    uris = {body["spec"]["model"]["uri"], version.get("uri")}
+    own = (one for one in reversed(status.get("history", ())) if one["revision"]["uri"] in uris)
+    return next((one for one in own if one["revision"]["name"] in status.get("rejected", ())), {})
+
+
+def _name(revision: Object | None) -> str:
+    return str(revision.get("model") or format_model(revision["uri"])) if revision else "The model"
+
+
+def _list_alerts(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[str]:
+    view, stable = snapshot.view, _name(snapshot.body["status"].get("stable"))
+    if view["phase"] == STOPPED:
+        yield "Sluice is not running, so no requests are served."
+    if view["outage"] and view["phase"] != Phase.TERMINATING:
+        yield f"Outage: {name_models(view, view['outage'])}"
+    if view.get("followUp", {}).get("overturned"):
+        yield f"Late labels contradict the promotion of {stable}."
+    for one in incidents:
+        yield f"Incident {name_of(one)}: {one['status'].get('summary', 'open')}"
+    if not incidents and (monitor := find_condition(view, "MonitorOk")).get("reason") == "Alarm":
+        yield f"Alarm for {stable}: {monitor['message']}"
+    if view.get("stream", {}).get("lagging") and view["phase"] != STOPPED:
+        yield f"stream: {view['stream']['message']}"
+
+
+def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
+    body, status = snapshot.body, snapshot.body["status"]
+    if not is_up_to_date(body):
+        yield f"{PENDING_MESSAGE}. This is the status before it."
+    if held := _find_held(status):
+        yield _describe_hold(snapshot, held)
+    elif retreat := status.get("retreat"):
+        ending = {"revision": status["candidate"], "peakWeight": snapshot.view["peakWeight"]}
+        yield from _describe_ending(snapshot, retreat | ending, "is being rolled back")
+    elif status["phase"] == Phase.ROLLED_BACK:
+        yield from _describe_ending(snapshot, _find_rejection(body))
+    elif status["phase"] in {Phase.HEALTHY, DEGRADED}:
+        yield _describe_idle(snapshot)
+    else:
+        yield _describe_activity(status)
+        if status.get("code") not in _REPLACED:
+            yield name_models(snapshot.view, status.get("decided") or status["message"])
+
+
+def _describe_hold(snapshot: Snapshot, held: Object) -> str:
+    view = snapshot.view
+    subject = f"A change to {_name(held)}" if held["name"] == view["stable"] else _name(held)
+    if is_rejected(view):
+        return f"{subject} was rejected by an approver."
+    if any(one["name"] in APPROVAL_REQUIREMENTS for one in view["governance"]["unmet"]):
+        return f"{subject} is waiting for approval."
+    return f"{subject} is held by the governance policy."
+
+
+def _describe_idle(snapshot: Snapshot) -> str:
+    status = snapshot.body["status"]
+    last, stable = (status.get("history") or [{}])[-1], _name(status.get("stable"))
+    if status["phase"] == DEGRADED:
+        return f"The stable model {stable} does not serve requests."
+    if last.get("code") == "AllStepsDone":
+        return f"{stable} was promoted, and serves all requests."
+    ending = ENDINGS.get(last.get("outcome", ""))
+    earlier = f" Earlier, {_name(last['revision'])} {ending}." if ending else ""
+    return f"{stable} serves all requests.{earlier}"
+
+
+def _describe_activity(status: Object) -> str:
+    phase, candidate = status["phase"], _name(status.get("candidate"))
+    if phase == Phase.BAKING:
+        return f"{_name(status['stable'])} was promoted, and its gates can still roll it back."
+    if phase in {Phase.PENDING, Phase.TERMINATING}:
+        return ""
+    if pause := status.get("pause"):
+        return f"{candidate} {PAUSES.get(pause['reason'], 'is paused')}."
+    if status.get("goingBack"):
+        return f"Traffic is returning to {candidate}."
+    weight = status["traffic"]["desiredWeight"]
+    testing = f"is being tested on {weight}% of the traffic" if weight else "has no traffic yet"
+    activity = _ACTIVITIES.get(status.get("code", "")) or _ACTIVITIES.get(phase, testing)
+    return f"{candidate} {activity}."
+
+
+def _describe_ending(snapshot: Snapshot, ending: Object, verb: str = "") -> Iterator[str]:
+    """Yield why a candidate lost its traffic, and whether clients were affected."""
+    if not ending:
+        yield "The model in the spec was rolled back earlier, so no rollout starts."
+        return
+    model, code = _name(ending["revision"]), ending.get("code", "")
+    if ending["outcome"] == Outcome.PROMOTED:
+        yield f"The promotion of {model} was undone by a user."
+    else:
+        cause = CAUSES.get(code, "")
+        if code == "GateHarm":
+            metric = find_deciding_gate(snapshot.body).get("metric", "")
+            cause = f", because {HARMS.get(metric, 'a gate proved harm')}"
+        yield f"{model} {verb or ENDINGS[ending['outcome']]}{cause}."
+        if code not in _REPLACED:
+            yield name_models(snapshot.view, ending["cause"])
+    yield describe_exposure(ending["peakWeight"])
+
+
+def describe_exposure(peak_weight: int) -> str:
+    """Return whether clients got the predictions of a candidate that was rolled back."""
+    if peak_weight:
+        return f"Clients were exposed to it: its share of the traffic reached {peak_weight}%."
+    return "No client was affected, because it never served live traffic."
+
+
+def find_deciding_gate(body: Object) -> Object:
+    """Return the gate that has rolled the desired model back, or an empty object."""
+    harmed = (one for one in list_current_gates(body) if one["verdict"] == "Harm")
+    return next((one for one in harmed if describe_gate(one).tone == "bad"), {})
+
+
+def _list_blockers(snapshot: Snapshot) -> Iterator[str]:
+    view, status = snapshot.view, snapshot.body["status"]
+    stalled = find_condition(view, "Stalled")
+    stall = stalled["message"] if stalled["status"] and status["phase"] != Phase.FAILED else ""
+    yield from (f"problem: {text}" for text in dict.fromkeys((stall, view["error"])) if text)
+    reason = find_condition(view, "Approved").get("reason")
+    if reason in {"StableLapsed", "StableUnapproved"}:
+        yield f"{_name(status.get('stable'))} serves without a valid approval."
+    is_idle_freeze = reason == "Frozen" and not (view["candidate"] or _find_held(status))
+    if "governance" in view and not (status["governance"].get("override") or is_idle_freeze):
+        yield from (
+            f"unmet: {one['name']}: {one['message']}" for one in view["governance"]["unmet"]
+        )
+
+
+def _list_notes(snapshot: Snapshot) -> Iterator[str]:
+    view, approved = snapshot.view, find_condition(snapshot.view, "Approved")
+    if approved and (approved["status"] or not view.get("governance", {}).get("unmet")):
+        yield f"governance: {approved['message']}"
+    if "stream" in view and not view["stream"]["lagging"]:
+        yield f"stream: {view['stream']['message']}"
+    for label, one in list_notes(view | {"message": find_condition(view, "Stalled")["message"]}):
+        if one["reason"] == "SkewInconclusive":
+            yield f"{label}: not verified, because some rows differ and the gate has no verdict"
+        elif not _is_shown_elsewhere(snapshot, one):
+            yield f"{label}: {one['message']}"
+
+
+def _is_shown_elsewhere(snapshot: Snapshot, condition: Object) -> bool:
+    """Return whether an alert or a gate's line has the content of a condition."""
+    reason, phase = condition["reason"], snapshot.body["status"]["phase"]
+    if condition["type"] != "QualityJudged" or reason == "NoQualityGate":
+        return bool(reason == "Alarm")
+    is_promoted = phase in {Phase.HEALTHY, Phase.BAKING}
+    return not is_promoted or reason in {"QualityHarm", "QualityTradeOff"}

@@ -1,0 +1,169 @@
+"""By default, a rollout is shown as its outcome, one line per gate and the next action."""
+
+import shlex
+from datetime import UTC, datetime, timedelta
+from io import StringIO
+
+import pytest
+from sluice.services.installation.target import Target
+from sluice.services.messages.wrapping import wrap_command
+from sluice.services.rollouts.gate_line import describe_gate, describe_timeout
+from sluice.services.rollouts.progress_log import ProgressLog
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.summary import summarize_rollout
+from sluice.services.rollouts.view import build_view
+from sluice_cli import output, rollouts
+from sluice_cli.rollout_summary import render_summary
+from sluice_core.phase import Phase
+from sluice_operator.laptop.lock import hold_lock
+from support.cli.command_line import sluice
+from support.local.simulated import FAILING, NAME, SimulatedLaptop
+from support.monitor.objects import write_incident
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    return SimulatedLaptop.at(tmp_path / ".sluice").wants("1").run(4)
+
+
+@pytest.fixture
+def body(laptop):
+    return laptop.wants("2").until(Phase.PROGRESSING).run(2).home.rollouts.find(NAME)
+
+
+def run(laptop, *words):
+    with hold_lock(laptop.home):
+        return sluice(laptop.home.root.parent, "rollout", *words).stdout
+
+
+def render(body, width=100, height=0):
+    state = Snapshot(body=body, view=build_view(body))
+    return render_summary(Target(), state.view, summarize_rollout(state), width, height).plain
+
+
+def set_condition(body, kind, status, reason, message):
+    others = [one for one in body["status"]["conditions"] if one["type"] != kind]
+    added = {"type": kind, "status": status, "reason": reason, "message": message}
+    body["status"]["conditions"] = [*others, added]
+
+
+@pytest.mark.parametrize(
+    ("wait", "text"),
+    [
+        ({"samples": 81, "progress": 1}, "81 of 100 requests in this step; about 19 s to go"),
+        ({"samples": 81, "progress": 0}, "81 of 100 requests in this step; about 19 s or more"),
+        ({"samples": 400, "progress": 0.5}, "than the 400 in this step; about 81 s to go"),
+        ({"samples": 400, "progress": 0}, "no time estimate yet"),
+        ({"samples": 0, "progress": 0}, "no requests in this step yet"),
+        ({"samples": 81, "code": "DominantUser"}, "one user sends"),
+    ],
+)
+def test_a_waiting_gate_shows_what_is_missing_apart_from_the_timeout(wait, text):
+    gate = {"name": "slo", "metric": "ErrorRate", "verdict": "Inconclusive", "samples": 523}
+    gate["wait"] = {"minSamples": 100, "timeoutSeconds": 1800} | wait
+    step = {"since": (NOW - timedelta(seconds=81)).isoformat()}
+    status = {"phase": "Progressing", "code": "WaitingForGates", "step": step, "gates": [gate]}
+    assert text in describe_gate(gate, status, NOW).text
+    assert "times out in 29 min" in describe_timeout(status, NOW)
+
+
+def test_a_rollback_has_a_plain_cause_and_statistics_only_on_request(laptop):
+    laptop.wants("2", FAILING).until(Phase.ROLLED_BACK).run(1)
+    shown = run(laptop, "get", NAME)
+    assert shown.splitlines()[:3] == [
+        "churn: RolledBack",
+        "churn/2 was rolled back, because it failed too many requests.",
+        "Clients were exposed to it: its share of the traffic reached 20%.",
+    ]
+    assert shown.endswith("\n  sluice rollout explain churn\n")
+    assert "e-value" not in shown
+    assert "e-value" in run(laptop, "get", NAME, "--verbose")
+    assert "e-value" in run(laptop, "get", NAME, "-o", "json")
+
+
+def test_a_revert_hides_the_gates_of_the_old_candidate(laptop):
+    laptop.wants("2", FAILING).until(Phase.ROLLED_BACK).wants("1").until(Phase.HEALTHY)
+    assert "Harm" not in run(laptop, "get", NAME, "--verbose")
+
+
+@pytest.mark.parametrize("words", [("get", NAME), ("watch", NAME), ("list",)])
+def test_an_open_incident_is_not_hidden_behind_healthy(laptop, words):
+    write_incident(laptop.home.objects, summary="Accuracy fell from 89% to 43.5%")
+    write_incident(laptop.home.objects, number=2, state="Closed")
+    shown = run(laptop, *words)
+    assert "Accuracy fell from 89% to 43.5%" in shown
+    assert "churn-2" not in shown
+    assert shown.endswith("  sluice incidents get churn-1\n")
+
+
+def test_an_alarm_precedes_the_rollout(body):
+    set_condition(body, "MonitorOk", "False", "Alarm", "Accuracy has fallen")
+    assert "Accuracy has fallen" in render(body).splitlines()[1]
+
+
+def test_limited_scaling_is_shown(body):
+    assert "scaling" not in render(body)
+    set_condition(body, "ScalingLimited", "True", "Quota", "3 of 5 replicas")
+    assert "scaling: 3 of 5 replicas" in render(body)
+
+
+def test_the_advice_on_labels_appears_once(body):
+    gate = body["status"]["gates"][0] | {"metric": "Accuracy", "samples": 0}
+    gate["wait"]["samples"] = 0
+    body["status"]["gates"] = [gate, gate | {"name": "recall"}]
+    set_condition(body, "QualityJudged", "False", "NoLabels", "see `sluice ledger label`")
+    assert render(body).count("sluice ledger label") == 1
+
+
+def test_unmet_requirements_are_shown_while_the_model_serves(laptop):
+    body = laptop.home.rollouts.find(NAME)
+    unmet = [{"name": "OwnerApproval", "met": False, "message": "[b]missing"}]
+    governance = dict.fromkeys(("policy", "riskClass", "digest", "policyDigest"), "")
+    body["status"]["governance"] = governance | {"requirements": unmet}
+    lines = render(body).splitlines()
+    assert lines[0] == "churn: Healthy, but needs attention"
+    assert "unmet: OwnerApproval: [b]missing" in lines
+    assert lines[-1] == "  sluice approvals churn"
+
+
+def test_many_gates_with_long_names_fit_and_the_deciding_one_stays_visible(body):
+    (gate,) = body["status"]["gates"]
+    segments = [{"column": "region", "value": "x" * 50, "verdict": "Harm"}] * 48
+    body["metadata"]["name"] = "n" * 54
+    body["status"]["gates"] = [gate | {"name": f"{number:g>63}"} for number in range(63)]
+    body["status"]["gates"].append(gate | {"verdict": "Harm", "segments": segments})
+    assert max(map(len, render(body, 70).splitlines())) <= 70
+    screen = render(body, height=24)
+    assert len(screen.splitlines()) <= 24
+    assert "Harm" in screen
+    assert "Next:" in screen
+
+
+def test_a_long_command_is_continued_as_a_shell_expects():
+    words = ["sluice", "rollout", "explain", "churn", "--home", "/srv/ann's models"]
+    wrapped = wrap_command(shlex.join(words), 30)
+    assert max(map(len, wrapped.splitlines())) <= 30
+    assert shlex.split(wrapped.replace("\\\n", "")) == words
+
+
+@pytest.mark.parametrize("width", [40, 200])
+def test_a_terminal_is_used_up_to_100_columns(laptop, monkeypatch, width):
+    write_incident(laptop.home.objects, summary="drift " * 60)
+    terminal = output.PlainConsole(file=StringIO(), force_terminal=True, width=width, record=True)
+    for module in (output, rollouts):
+        monkeypatch.setattr(module, "console", terminal)
+    rollouts.follow(Target(home=laptop.home.root), NAME, "")
+    rollouts.show_all(Target(home=laptop.home.root), rollouts.Output.TEXT)
+    lines = [one for one in terminal.export_text().splitlines() if ".sluice" not in one]
+    assert max(map(len, lines)) <= min(width, 100)
+
+
+def test_a_log_repeats_a_waiting_gate_at_growing_intervals(body):
+    log, logged = ProgressLog(), []
+    for second in range(0, 130, 5):
+        view = build_view(body) | {"at": (NOW + timedelta(seconds=second)).isoformat()}
+        state = Snapshot(body=body, view=view)
+        logged += [second] if log.select_lines(state, summarize_rollout(state)) else []
+    assert logged == [0, 15, 30, 60, 120]
