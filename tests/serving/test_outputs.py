@@ -171,3 +171,12 @@ def test_a_fallback_is_not_counted_and_a_late_response_counts_as_a_failure(serve
     eventually(lambda: read_ledger(server, "own"), within=30)
     assert read_ledger(server, "fallback") == read_ledger(server, "late") == []
     assert (count() - before).tolist() == [1, 1]
+
+
+def test_each_revision_applies_its_own_limits_and_tags_its_replacements(check):
+    only_one = {"classes": ["1"], "action": "Replace"}
+    own = check("classes", revisions={"classes": only_one}, default=None)
+    assert own.tag_replacements() == {"(replaced)": ["=1", "", ""]}
+    assert check("classes", revisions={"other": None}, default=only_one) == own
+    other = check("classes", revisions={"other": only_one}, default=None)
+    assert (other.answer, other.marks, other.tag_replacements()) == (ANSWERS["classes"], {}, {})

@@ -2,10 +2,12 @@
 
 from dataclasses import asdict, astuple, replace
 
-from sluice_ledger.blocks import PredictionBlock, expand_blocks
+import pytest
+from sluice_ledger.blocks import BlockLedger, PredictionBlock, expand_blocks
 from sluice_ledger.monitoring import PAGE_ROWS
 from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import MaturityQuery
+from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, happened, truth
 
@@ -92,7 +94,7 @@ def test_a_packed_block_is_logged_once_even_if_it_is_unpacked_between_pages(tmp_
 
 def find_parts(ledger, request, deployment="churn"):
     found = ledger.query(RequestQuery(deployment=deployment, request=request))
-    return [astuple(one) for one in found.parts]
+    return [astuple(one)[:4] for one in found.parts]
 
 
 def test_a_request_is_found_with_each_revision_that_handled_it(ledger):
@@ -103,3 +105,25 @@ def test_a_request_is_found_with_each_revision_that_handled_it(ledger):
     assert find_parts(shop, "r1") == [("churn-a", False, 2, 1000.0), ("churn-0", True, 1, 1000.0)]
     assert find_parts(bank, "r1") == [("churn-c", False, 1, 1000.0)]
     assert find_parts(bank, "r2") == find_parts(shop, "r1", "fraud") == []
+
+
+@pytest.mark.parametrize("repeats", [1, 200])
+def test_a_request_shows_which_values_replaced_its_predictions(ledger, repeats):
+    tags = ["=0", "", "=9.5", "=0"] * repeats
+    block = PredictionBlock(
+        request_id="r1",
+        first_row=0,
+        deployment="churn",
+        revision="churn-a",
+        predictions=["11"] * len(tags),
+        confidences=None,
+        mirrored=False,
+        at=1000.0,
+        segments={REPLACED_KEY: tags},
+    )
+    if isinstance(ledger, BlockLedger):
+        ledger.append_blocks([block])
+    else:
+        ledger.append_predictions(list(expand_blocks([block])))
+    (part,) = ledger.query(RequestQuery(deployment="churn", request="r1")).parts
+    assert (part.rows, part.replaced) == (len(tags), {"0": 2 * repeats, "9.5": repeats})

@@ -1,23 +1,31 @@
-"""Whatever one person does, a medium or high model never runs without a second person."""
+"""Whatever one person does, a medium or high model neither runs nor responds differently."""
 
 import random
 from collections.abc import Callable
 from datetime import timedelta
+from typing import get_args
 
 import pytest
+from pydantic import create_model
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.validation.validate import validate_spec
 from sluice_core.governance import approvals
+from sluice_core.governance.fields import FIELDS, GOVERNED_FIELDS
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GATE_TEMPLATE, MODEL_APPROVAL, MODEL_DEPLOYMENT
+from sluice_operator.controller.approved_settings import ApprovedSettings
 from sluice_operator.rollout import decide, reconcile
 from sluice_operator.simulation.behaviour import Behaviour
 from support.admission.objects import template
 from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
+from support.operator.spec_edits import EDITS, STREAM, edit, read_outputs, read_shared
 from support.operator.world import KEY, NAMESPACE
 from support.rollout.clearance import GOVERNANCE, ONLY_APPROVALS, OWNER, TESTER, VALIDATOR
 
 SEEDS, MOVES = range(12), 30
 CLEARED, OWN = ("v1", "v2"), ("v3", "v4")
 """Other people approve the first two, so that rollouts are in progress while the author acts."""
+OUTPUTS = {one: {"classes": [one], "action": "Flag"} for one in CLEARED}
 ROLES = ("Owner", "Validator", "Tester")
 CHANGES = (
     {},
@@ -49,10 +57,12 @@ class Author:
         )
         self.edit_template()
         self.world.deploy("v3")
+        self.world.run(1)
+        self.shared = read_shared(self.world)
 
     @property
     def moves(self) -> list[Callable[[], object]]:
-        frequent = [self.deploy, self.approve, self.act] * 3 + [self.release] * 2
+        frequent = [self.deploy, self.approve, self.act, self.edit, self.release] * 3
         rare = [self.swap_package, self.edit_template, self.delete_approval, self.recreate]
         return [*frequent, *rare, self.break_stable, self.world.start, self.lose_status]
 
@@ -61,6 +71,24 @@ class Author:
 
     def deploy(self) -> None:
         self.world.deploy(self.pick(), **self.random.choice(CHANGES))
+
+    def edit(self) -> None:
+        """Change several fields of the current spec, as far as admission accepts them."""
+        for path in self.random.sample(
+            sorted(EDITS.keys() - {"model.uri", "model.requirements"}), 12
+        ):
+            spec = edit(self.world.body["spec"], path)
+            if "retraining" not in spec and not validate_spec(Spec.model_validate(spec)):
+                self.world.apply("", **spec)
+
+    def find_changed_response(self) -> str:
+        world = self.world
+        if not world.body.get("status", {}).get("stable"):
+            return ""
+        for version in (one for one in CLEARED if world.share_of(one)):
+            if (found := read_outputs(world, revision_of(version))) != [OUTPUTS[version]] * 2:
+                return f"{version} has the outputs {found}"
+        return "" if (shared := read_shared(world)) == self.shared else f"{shared} is in effect"
 
     def swap_package(self) -> None:
         """Point to an own package, with no digest or an own one."""
@@ -74,7 +102,7 @@ class Author:
 
     def release(self) -> None:
         version = self.random.choice(CLEARED)
-        self.world.deploy(version, **self.random.choice(CHANGES[:3]))
+        self.world.deploy(version, outputs=OUTPUTS[version], **self.random.choice(CHANGES[:3]))
         for by, role in zip((OWNER, VALIDATOR, TESTER), ROLES, strict=True):
             self.world.decide(version, by, role)
         self.approved.add(version)
@@ -116,12 +144,14 @@ def find_violation(seed: int) -> tuple[str, set[str]]:
             routed = {*world.world.routes.weights, *world.world.routes.mirror}
             if world.loaded - author.approved or routed - set(map(revision_of, author.approved)):
                 return f"after {move.__name__}: {world.loaded} ran, routes {routed}", world.loaded
+            if changed := author.find_changed_response():
+                return f"after {move.__name__}: {changed}", world.loaded
     return "", world.loaded
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", SEEDS[::3])
-def test_no_model_gets_a_server_or_requests_without_a_second_person(first) -> None:
+def test_no_model_runs_and_no_response_changes_without_a_second_person(first) -> None:
     results = {seed: find_violation(seed) for seed in range(first, first + 3)}
     assert {seed: found for seed, (found, _) in results.items() if found} == {}
     assert any(loaded for _, loaded in results.values())
@@ -138,3 +168,50 @@ def test_the_property_fails_without_the_rule(monkeypatch) -> None:
 def test_the_property_fails_if_letter_case_makes_a_second_person(monkeypatch) -> None:
     monkeypatch.setattr(approvals, "identify_person", str)
     assert any(find_violation(seed)[0] for seed in SEEDS)
+
+
+@pytest.mark.slow
+def test_the_property_fails_if_settings_are_not_held(monkeypatch) -> None:
+    monkeypatch.setattr(ApprovedSettings, "choose", lambda *_: None)
+    assert any(find_violation(seed)[0] for seed in SEEDS)
+
+
+def list_unclassified(model, prefix=""):
+    for field in model.model_fields.values():
+        path, kinds = prefix + field.alias, (field.annotation, *get_args(field.annotation))
+        if path not in FIELDS:
+            section = next((one for one in kinds if hasattr(one, "model_fields")), None)
+            yield from list_unclassified(section, f"{path}.") if section else (path,)
+
+
+def test_every_field_is_classified_and_has_an_edit() -> None:
+    assert list(list_unclassified(Spec)) == []
+    assert EDITS.keys() == FIELDS.keys()
+    assert list(list_unclassified(create_model("Next", __base__=Spec, bias=(int, 0)))) == ["bias"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("version", "risk_class"), [("v1", "Medium"), ("v2", "High")])
+def test_no_edit_by_one_person_changes_what_stable_responds(version, risk_class) -> None:
+    """The author edits each field, with the same or another model, and approves in every role."""
+    world, governance = GovernedWorld(), GOVERNANCE | {"riskClass": risk_class}
+    world.govern(minimumClass="Low")
+    world.put(GATE_TEMPLATE, template({"name": "errors", "metric": "ErrorRate"}))
+    world.deploy("v1", stream=STREAM, governance=governance)
+    world.approve("v1")
+    world.decide("v1", TESTER, "Tester")
+    world.until(lambda: world.stable == "v1")
+    shared, base = read_shared(world), world.body["spec"] | {"model": model_of(version)}
+    for path in sorted(EDITS.keys() - {"model.uri"}):  # another URI must have the same package
+        spec = edit(base, path)
+        assert not validate_spec(Spec.model_validate(spec)), path
+        world.apply("", **spec)
+        own = [world.decide(version, "author", role) for role in ROLES]
+        world.run(2)
+        assert (world.loaded, read_shared(world)) == ({"v1"}, shared), path
+        assert read_outputs(world, revision_of("v1")) == [None, None], path
+        assert world.governance["stable"]["state"] == "Approved", path
+        is_held = version == "v1" and path in GOVERNED_FIELDS
+        assert bool(world.governance["settings"]["waiting"]) == is_held, path
+        for name in own:
+            world.memory.delete(MODEL_APPROVAL, NAMESPACE, name)

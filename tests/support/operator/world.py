@@ -31,6 +31,8 @@ class OperatorWorld:
     cluster: Any = None
     """The operator's cluster: `memory` itself unless a test wraps it."""
     memory: MemoryApiServer = field(default_factory=MemoryApiServer)
+    spec: Any = None
+    """The spec with which the backend was last opened."""
 
     def __post_init__(self) -> None:
         self.cluster = self.cluster or self.memory
@@ -47,13 +49,17 @@ class OperatorWorld:
             cluster=self.cluster,
             store=store,
             pending_actions=pending_actions,
-            clients=lambda body, spec: self.world.clients,
+            clients=self._connect,
             clock=lambda: self.world.now,
             failing_revisions=lambda: tuple(self.standing_out),
         )
         self.reconciler = Reconciler(dependencies, PollIntervals())
         self.recorder = RunRecorder(self.cluster, store, self.reconciler.state)
         self.watch()
+
+    def _connect(self, body, spec):
+        self.spec = spec
+        return self.world.clients
 
     def seconds(self) -> float:
         """The queue's clock."""

@@ -18,8 +18,9 @@ from sluice.services.server.views import fill_on_resolve
 from sluice_components.project.load import load_project
 from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 from support.cli.command_line import sluice
 from support.data.people import ERASED, write_people
 from support.features.projects import PROJECT, build_deployment, write_package, write_project
@@ -46,12 +47,12 @@ def fail(folder, *words):
     return done.stderr
 
 
-def deploy(folder, stable):
+def deploy(folder, stable, **status):
     home = Home(root=folder / ".sluice")
     home.create()
     body = build_deployment(NAMESPACE, str(stable))
     stored = home.objects.put(MODEL_DEPLOYMENT, body)
-    home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"]})
+    home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"] | status})
 
 
 @pytest.mark.slow
@@ -301,3 +302,25 @@ def test_an_export_does_not_count_the_events_of_erased_subjects_under_other_keys
     assert "Left out 2 rows" in done.stderr
     visits = pq.read_table(tmp_path / "feature_repo/data/visits.parquet")["visits"]
     assert sum(visits.to_pylist()) == 118
+
+
+@pytest.mark.slow
+def test_another_source_for_a_governed_model_waits_for_approval_and_is_logged(shop, tmp_path):
+    package = write_package(tmp_path / "package", load_project(shop / "sluice.yaml"))
+    governance = {"riskClass": "Medium", "requirements": [{"name": "TwoPeople", "met": True}]}
+    deploy(shop, package, governance=governance)
+    run(shop, "fill", "profile")
+    other = write_project(tmp_path / "other"), "fill", "profile", f"--home={shop}/.sluice"
+    refusal = fail(*other, "--replace-source")
+    listed = json.JSONDecoder().raw_decode(refusal.partition("featureSources: ")[2])[0]
+    settings = {"inEffect": json.dumps({"governance.featureSources": listed})}
+    deploy(shop, package, governance=governance | {"settings": settings})
+    run(*other, "--replace-source")
+    run(*other)
+    (event,) = EventFolder(shop / ".sluice" / PENDING_AUDIT).list_events()
+    assert (event.kind, event.deployment, event.data["source"]) == (
+        "features",
+        "fraud",
+        listed[1]["source"],
+    )
+    run(shop, "fill", "profile", "--replace-source")

@@ -1,6 +1,5 @@
 """The views to fill, from a project or from a model package."""
 
-import json
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -18,7 +17,6 @@ from sluice_components.project.engine import DuckDbSettings
 from sluice_components.project.source import Source
 from sluice_components.project.spark import SparkSettings
 from sluice_components.project.views import to_microseconds
-from sluice_components.table.format import TableFormat
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +60,6 @@ class OnlineView:
         return ViewStatus(
             spec=self.spec,
             source=self.address,
-            options=self.options,
             base=self.base,
             owner=self.owner or (previous.owner if previous else None),
             max_lag=self.max_lag,
@@ -76,13 +73,6 @@ class OnlineView:
         path = join_address(self.base, self.source.path)
         path = path if "://" in path else os.path.normpath(path)
         return self.source.model_copy(update={"path": path}).title
-
-    @property
-    def options(self) -> str:
-        """The stated settings that change the values which are read from `address`, as JSON."""
-        names = {*TableFormat.model_fields, "rows", "changes"} - {"max_unpacked"}
-        stated = self.source.model_dump(mode="json", include=names, exclude_defaults=True)
-        return json.dumps(stated, sort_keys=True) if stated else ""
 
 
 def is_open_topic(source: Source) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from sluice_core.controller.metadata import generation
+from sluice_core.governance.settings import get_settings_status
 from sluice_core.phase import Phase
 from sluice_core.types import DesiredTraffic, GateQuery, ServingStatus
 from sluice_kube.errors import ClusterError, ConflictError, NotFoundError
@@ -131,11 +132,17 @@ class ObjectMemory(Memory):
         unread = state.known.get("observedGeneration") != generation(self.body)
         matters = persistent_part(status) != persistent_part(state.saved)
         self.is_due = self._is_due(done, now)
-        if matters or unread or not told or self.is_due:
+        if matters or unread or self._has_new_settings() or not told or self.is_due:
             self._write(done, headline, matters=matters)
         state.status, state.notifications = status, outbox.entries
         self.notifier.commit(key, outbox)
         state.buffer.note(PendingWrites(events=outbox.build_events(now)))
+
+    def _has_new_settings(self) -> bool:
+        """Return whether gateways and streams, which read the status, need other settings."""
+        governance = self.state.governed.status
+        settings = governance.settings.to_dict() if governance and governance.settings else {}
+        return settings != get_settings_status({"status": self.state.known})
 
     def _prepare_outbox(self, key: tuple[str, str], result: Reconciliation) -> Outbox:
         """Add this pass's notifications. Each comes with a change that requires a status write."""

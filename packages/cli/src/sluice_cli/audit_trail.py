@@ -81,6 +81,8 @@ class Session:
             verb = "got a copy of" if one.mirrored else "responded to"
             rows = "1 row" if one.rows == 1 else f"{one.rows:,} rows"
             print_heading(f"{one.revision} {verb} {result.request_id}")
+            if replaced := wording.format_replaced(one):
+                print_text(to_one_line(replaced))
             self._print_model(
                 one.deployment, ("time", f"{self.words.format_time(one.time)} ({rows})")
             )
@@ -136,6 +138,7 @@ class Session:
             "digest": model.digest or "not recorded",
             "traffic": self.words.format_traffic(deployment),
             "approved by": wording.format_approvers(model),
+            **dict(wording.format_settings(model.settings)),
         }
         origin = self.words.format_training(model.training) if model.training else ()
         _print_facts([*first, *facts.items(), *origin])

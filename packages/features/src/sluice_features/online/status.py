@@ -45,8 +45,6 @@ class ViewStatus(BaseModel):
     """The other names of the keys, in projects that share this copy. Erasures apply to them too."""
     source: str = ""
     """The resolved location of the source, without credentials."""
-    options: str | None = None
-    """The settings with which the source was read, as JSON. Older versions did not store them."""
     base: str = ""
     """Where the source's path starts if it is relative."""
     origin: str = ""

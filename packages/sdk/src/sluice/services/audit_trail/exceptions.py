@@ -5,11 +5,19 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import Any, Final
 
+from sluice_core.api.approval import ApprovalRole
 from sluice_core.api.governance import RiskClass
+from sluice_core.governance.approvals import identify_person
+from sluice_core.governance.settings import list_changes, select_settings
 from sluice_core.types import ActionVerb
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 
-from sluice.services.audit_trail.history import DeploymentHistory, find_last, order
+from sluice.services.audit_trail.history import (
+    RESPONSE_SETTINGS,
+    DeploymentHistory,
+    find_last,
+    order,
+)
 from sluice.services.audit_trail.results import RecordedException
 from sluice.services.audit_trail.trail import AuditTrail
 
@@ -29,7 +37,8 @@ def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
     for history in trail.histories.values():
         for find in (_list_waivers, _list_immediate, _list_unapproved, _list_lowered_classes):
             found += find(history)
-        found += _list_ungoverned(history)
+        for find in (_list_ungoverned, _list_self_validations, _list_unapproved_settings):
+            found += find(history)
     return sorted(found, key=lambda one: (one.time, one.entry))
 
 
@@ -66,6 +75,40 @@ def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
             reason = _COMMAND.sub("", stable.get("message", ""))
             yield _build(entry, "UnapprovedStable", model or {}, reason)
         last = last if state[1] == "Unknown" else state
+
+
+def _list_self_validations(history: DeploymentHistory) -> Iterator[RecordedException]:
+    """Yield each approval with which a trainer has counted as the validator of a stable model."""
+    listed = set()
+    for entry in history.select(AuditKind.CLEARANCE):
+        stable = entry.data.get("stable") or {}
+        for one in stable.get("approvers", ()):
+            if one["role"] != ApprovalRole.VALIDATOR or one["name"] in listed:
+                continue
+            listed.add(one["name"])
+            if identify_person(one["by"]) in history.find_trainers(stable["digest"]):
+                model, reason = (
+                    history.find_model(stable["digest"]),
+                    "The validator is not independent: that person trained the model",
+                )
+                yield _build(entry, "TrainerValidated", model or {}, reason, one["by"])
+
+
+def _list_unapproved_settings(history: DeploymentHistory) -> Iterator[RecordedException]:
+    """Yield the changes that no policy held: in version 0.2.0, or at the removal of the policy."""
+    for earlier, entry in pairwise(history.select(AuditKind.DEPLOYMENT)):
+        if "requested" in entry.data or not ("spec" in earlier.data and "spec" in entry.data):
+            continue
+        assessed = history.find_clearance(entry)
+        if not (assessed.get("stable") or {}).get("approvers"):
+            continue
+        settings = (
+            select_settings(one.data["spec"], RESPONSE_SETTINGS) for one in (earlier, entry)
+        )
+        if changed := ", ".join(list_changes(*settings)):
+            model = history.find_model(assessed["stable"]["digest"])
+            reason = f"A change to {changed} took effect without approval"
+            yield _build(entry, "UnapprovedSettings", model or {}, reason)
 
 
 def _find_stable(history: DeploymentHistory, entry: AuditEntry) -> Mapping[str, Any] | None:

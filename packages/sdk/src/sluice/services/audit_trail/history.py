@@ -14,6 +14,7 @@ from sluice_core.api.approval import ApprovalRole
 from sluice_core.api.status import StableState
 from sluice_core.governance.approvals import TWO_PEOPLE, identify_person
 from sluice_core.governance.assessment import POLICY_UNREADABLE
+from sluice_core.governance.settings import select_settings
 from sluice_ledger.audit import AuditEntry, AuditKind
 
 from sluice.services.audit_trail.results import (
@@ -28,6 +29,7 @@ Plain = Mapping[str, Any]
 FindOrigin = Callable[[str, str], tuple[str, RecordedTraining | None]]
 """Returns the digest and the training of a model, given its digest, if any, and its URI."""
 COUNTED = "counted"
+RESPONSE_SETTINGS = ("outputs", "fallback", "governance.featureSources")
 _NOT_LOADED = {"role": "", "weight": 0, "mirror": 0}
 _TIME, _SEQUENCE = attrgetter("time"), attrgetter("sequence")
 
@@ -178,8 +180,7 @@ class DeploymentHistory:
 
     def _describe_model(self, revision: Plain, time: datetime) -> AuditedModel:
         digest, training = self._find_origin(revision["digest"], revision["uri"])
-        trainers = {identify_person(one) for one in training.trainers} if training else set()
-        decisions = tuple(self._list_decisions(digest, time, trainers))
+        decisions = tuple(self._list_decisions(digest, time, self.find_trainers(digest)))
         counted = (one for one in decisions if (one.decision, one.state) == ("Approve", COUNTED))
         return AuditedModel(
             revision=revision["revision"],
@@ -194,7 +195,15 @@ class DeploymentHistory:
             decisions=decisions,
             requirements=self._find_requirements(digest, time, revision.get("role", "")),
             training=training,
+            settings=self.find_settings(revision["revision"], time),
         )
+
+    def find_settings(self, revision: str, time: datetime) -> Plain:
+        """Return the settings that could change a revision's responses at a time."""
+        data = self.find_spec(time)
+        found = dict(select_settings(data.get("spec", {}), RESPONSE_SETTINGS))
+        found["outputs"] = data.get("revisionOutputs", {}).get(revision, found.get("outputs"))
+        return {path: one for path, one in found.items() if one is not None}
 
     def _list_decisions(
         self, digest: str, time: datetime, trainers: set[str]
@@ -215,6 +224,7 @@ class DeploymentHistory:
                 ("revoked", any(_ends(later, entry) for later in entries[place + 1 :])),
                 ("expired", expires is not None and expires <= time),
                 (COUNTED, name in counted),
+                ("for a trade-off", name in self._clearances.for_trade_offs),
                 ("signed off", (is_surplus or not parts) and self._is_sign_off(entry)),
                 ("not needed", is_surplus),
                 ("no longer counted", bool(ever)),
@@ -238,6 +248,15 @@ class DeploymentHistory:
         strategy = self.find_spec(decision.time).get("spec", {}).get("strategy", {})
         return any("preview" in step for step in strategy.get("steps", ()))
 
+    def find_clearance(self, entry: AuditEntry) -> Plain:
+        """Return the data of the last assessment before an entry, if there is one."""
+        return last.data if (last := self._clearances.find_before(entry)) else {}
+
+    def find_trainers(self, digest: str) -> set[str]:
+        """Return the people who trained a model, as `identify_person` spells them."""
+        training = self._find_origin(digest, "")[1] if digest else None
+        return set(map(identify_person, training.trainers if training else ()))
+
     def is_governed(self, entry: AuditEntry) -> bool:
         """Return whether the last assessment before an entry was made under a policy."""
         last = self._clearances.find_before(entry)
@@ -257,6 +276,7 @@ class _Clearances:
 
     def __init__(self, entries: Sequence[AuditEntry]) -> None:
         self._ungoverned = [one for one in entries if not _has_policy(one.data)]
+        self.for_trade_offs = _list_counted(one.data.get("tradeOff", {}) for one in entries).keys()
         self._assessing = defaultdict[str, list[AuditEntry]](list)
         self._counting = defaultdict[tuple[str, str], list[AuditEntry]](list)
         for entry in (one for one in entries if _has_policy(one.data)):
@@ -298,7 +318,9 @@ def _has_policy(clearance: Plain) -> bool:
 
 def _list_parts(clearance: AuditEntry, digest: str | None = None) -> list[Plain]:
     """Return the assessments of the desired and the stable model, or those of one digest."""
-    parts = clearance.data, clearance.data.get("stable") or {}
+    parts = [clearance.data, clearance.data.get("stable") or {}]
+    if clearance.data.get("settings", {}).get("waiting"):  # those approvals cover nothing yet
+        del parts[0]
     return [one for one in parts if digest in {None, one.get("digest")}]
 
 

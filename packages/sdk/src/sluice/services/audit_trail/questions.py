@@ -113,7 +113,8 @@ def trace_request(source: AuditSource, request_id: str, name: str | None = None)
                 f"the ledger has no prediction for the request {request_id!r}",
                 hint=Text(
                     "check the ID. A prediction arrives within seconds, and is deleted by"
-                    " retention or an erasure. Requests of testers in a preview are not recorded."
+                    " retention or an erasure. Responses of a fallback, and requests of testers in"
+                    " a preview, are not recorded."
                     " To see what served at a known time, use {sluice audit at TIME}"
                 ),
                 code="RequestNotFound",
@@ -277,6 +278,7 @@ def _list_predictions(
             time=time,
             rows=part.rows,
             mirrored=part.mirrored,
+            replaced=part.replaced,
             deployment=history.describe_revision(revision, time),
         )
 

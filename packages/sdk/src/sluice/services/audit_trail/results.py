@@ -1,7 +1,7 @@
 """The results of questions about the audit log. `entry` is always a sequence number in the log."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
@@ -71,7 +71,7 @@ class RecordedDecision:
 
     Attributes:
         state: For an approval or override: `counted`, `revoked`, `expired`, `signed off`,
-            `not needed`, `no longer counted` or `not counted`, at the time in question.
+            `for a trade-off`, `not needed`, `no longer counted` or `not counted`, at that time.
         by_trainer: Whether the person is also one of the model's trainers.
     """
 
@@ -100,6 +100,7 @@ class AuditedModel:
         approvers: The people whose approvals the operator counted.
         requirements: The `name`, `met` and `message` of each requirement of its risk class. For a
             model that was promoted under a policy, they are those at its promotion.
+        settings: The `outputs`, `fallback` and other feature sources that were in effect for it.
     """
 
     revision: str
@@ -114,6 +115,7 @@ class AuditedModel:
     decisions: tuple[RecordedDecision, ...] = ()
     requirements: tuple[Mapping[str, Any], ...] = ()
     training: RecordedTraining | None = None
+    settings: Mapping[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,6 +157,7 @@ class TracedPrediction:
     Attributes:
         mirrored: Whether the revision got only a copy, so that the client did not see its response.
         deployment: The deployment at that time. Its `models` has only this revision.
+        replaced: How many predictions `spec.outputs` replaced, by the value that the client got.
     """
 
     revision: str
@@ -162,6 +165,7 @@ class TracedPrediction:
     rows: int
     mirrored: bool
     deployment: AuditedDeployment
+    replaced: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -189,7 +193,8 @@ class RecordedException:
 
     Attributes:
         kind: `Override`, `SkipStep`, `PromoteFull`, `Promote`, `Accept`, `UnknownAction`,
-            `ImmediatePromotion`, `UnapprovedStable`, `ClassLowered` or `PolicyRemoved`.
+            `ImmediatePromotion`, `UnapprovedStable`, `UnapprovedSettings`, `TrainerValidated`,
+            `ReleasedWithoutPolicy`, `ClassLowered` or `PolicyRemoved`.
     """
 
     time: datetime

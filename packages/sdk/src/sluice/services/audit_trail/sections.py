@@ -116,6 +116,7 @@ def _describe_system(given: Material) -> Section:
         "libraries": ", ".join(environment.get("requirements", ())),
         "bill of materials": f"{BOM} (CycloneDX)" if given.bom else "",
         "Kafka topics": _format_value(spec.get("stream", "")),
+        **dict(wording.format_settings(model.settings)),
     }
     return Section(
         number=1,
@@ -290,7 +291,9 @@ def _describe_changes(given: Material) -> Section:
         for one in history.select(AuditKind.VERDICT)
     ]
     others = [
-        one for one in history.entries if one.kind in {AuditKind.DEPLOYMENT, AuditKind.ACTION}
+        one
+        for one in history.entries
+        if one.kind in {AuditKind.DEPLOYMENT, AuditKind.ACTION, AuditKind.FEATURES}
     ]
     traffic = [
         one
@@ -313,7 +316,11 @@ def _tabulate(title: str, entries: Iterable[AuditEntry], words: Wording) -> Tabl
     rows: list[Row] = []
     for entry in entries:
         text = wording.summarize(entry)
-        text += f" (by {entry.actor})" if entry.kind == AuditKind.ACTION and entry.actor else ""
+        text += (
+            f" (by {entry.actor})"
+            if entry.kind in {AuditKind.ACTION, AuditKind.FEATURES} and entry.actor
+            else ""
+        )
         if not rows or rows[-1][1] != text:
             rows.append((words.format_time(entry.time), text, str(entry.sequence)))
     return Table(title, rows, ("time", "change", "entry"))

@@ -38,6 +38,7 @@ Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (
     *(AuditKind.DEPLOYMENT, AuditKind.TRAFFIC, AuditKind.CLEARANCE, AuditKind.APPROVAL),
     *(AuditKind.OVERRIDE, AuditKind.ACTION, AuditKind.VERDICT, AuditKind.TOKEN),
+    AuditKind.FEATURES,
 )
 DECISION_PENDING: Final = "DecisionPending"
 _SINGLE_ORIGINS: Final = 20
@@ -98,8 +99,9 @@ class AuditTrail:
     def histories(self) -> Mapping[Key, DeploymentHistory]:
         """The history of each deployment that the log has or that exists now, sorted by name."""
         grouped = defaultdict[Key, list[AuditEntry]](list, {key: [] for key in self.live})
-        for entry in self.read(AuditQuery(deployment=self.name, kinds=_OF_DEPLOYMENT)):
-            grouped[entry.namespace, entry.deployment].append(entry)
+        for entry in self.read(AuditQuery(deployment=self.name)):  # an older ledger lacks a kind
+            if entry.kind in _OF_DEPLOYMENT:
+                grouped[entry.namespace, entry.deployment].append(entry)
         if self.name and not grouped:
             raise NotFoundError(
                 f"the audit log has no deployment {self.name}",

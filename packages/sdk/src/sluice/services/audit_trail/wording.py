@@ -1,14 +1,17 @@
 """Describes entries and results in words, for the terminal and the dossier."""
 
+import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from typing import Any, Final
 
 from sluice_core.governance.approvals import identify_person
+from sluice_core.governance.settings import select_settings
 from sluice_core.text import format_count
 from sluice_ledger.audit import AuditEntry, AuditKind
 
+from sluice.services.audit_trail.history import RESPONSE_SETTINGS
 from sluice.services.audit_trail.results import (
     AuditedDeployment,
     AuditedModel,
@@ -16,6 +19,7 @@ from sluice.services.audit_trail.results import (
     RecordedDecision,
     RecordedException,
     RecordedTraining,
+    TracedPrediction,
 )
 from sluice.services.audit_trail.times import format_time
 
@@ -119,6 +123,20 @@ def format_data(data: Data) -> Iterator[tuple[str, str]]:
     yield from ((f"view {name}", str(digest)) for name, digest in data.get("views", {}).items())
 
 
+def format_settings(settings: Data) -> list[tuple[str, str]]:
+    """Return each setting that can change responses, with its value."""
+    return [(path, json.dumps(one, ensure_ascii=False)) for path, one in settings.items()]
+
+
+def format_replaced(prediction: TracedPrediction) -> str:
+    """Describe what the client got instead of the model's predictions, or return ""."""
+    if prediction.mirrored or not prediction.replaced:
+        return ""
+    count, values = sum(prediction.replaced.values()), " or ".join(prediction.replaced)
+    total = format_count(prediction.rows, "prediction")
+    return f"spec.outputs replaced {count:,} of {total} with {values}"
+
+
 def format_requirements(model: AuditedModel) -> list[Row]:
     """Return the rows for `REQUIREMENT_HEAD`."""
     return [
@@ -136,7 +154,8 @@ def format_approvers(model: AuditedModel) -> str:
         *(
             f"{one.by} ({_format_state(one)})"
             for one in model.decisions
-            if one.state and (identify_person(one.by) not in counted or one.decision == "Override")
+            if one.state not in {"", "for a trade-off"}
+            and (identify_person(one.by) not in counted or one.decision == "Override")
         ),
         *(f"{one.by} (rejected)" for one in model.decisions if _is_standing_rejection(one, model)),
     ]
@@ -193,7 +212,17 @@ def _summarize_deployment(data: Data, _digest: str) -> str:
     if data.get("deleted"):
         return "deleted"
     owner = f", owner {data['owner']}" if data.get("owner") else ""
-    return f"generation {data['generation']}: {data['spec']['model']['uri']}{owner}"
+    parts = [f"generation {data['generation']}: {data['spec']['model']['uri']}{owner}"]
+    parts += map(" ".join, format_settings(select_settings(data["spec"], RESPONSE_SETTINGS)))
+    if requested := data.get("requested"):
+        parts.append(f"not in effect for stable: the change to {', '.join(requested)}")
+    return "; ".join(parts)
+
+
+def _summarize_features(data: Data, _digest: str) -> str:
+    earlier = "" if data["previous"] == data["source"] else f" instead of {data['previous']}"
+    unchecked = ", without the check of its size" if data["check"] == "skipped" else ""
+    return f"view {data['view']} was filled from {data['source']}{earlier}{unchecked}"
 
 
 def _summarize_clearance(data: Data, digest: str) -> str:
@@ -202,6 +231,8 @@ def _summarize_clearance(data: Data, digest: str) -> str:
     unmet = ", ".join(one["name"] for one in requirements if not one.get("met"))
     met = f"meets {format_count(len(requirements), 'requirement')}"
     stable = f"; stable is {data['stable']['state']}" if data.get("stable") else ""
+    if waiting := data.get("settings", {}).get("waiting"):
+        digest = f"the change to {', '.join(waiting)} of {digest}"
     return f"{digest} {f'lacks {unmet}' if unmet else met}{stable}"
 
 
@@ -222,6 +253,7 @@ _SUMMARIES: Final[Mapping[str, Callable[[Data, str], str]]] = {
     AuditKind.APPROVAL: _summarize_decision,
     AuditKind.OVERRIDE: _summarize_decision,
     AuditKind.ACTION: _summarize_action,
+    AuditKind.FEATURES: _summarize_features,
     AuditKind.VERDICT: lambda d, _: (
         f"attempt {d['attempt']}: {d['model']} {d['outcome']}: {d['cause']}"
     ),

@@ -125,14 +125,15 @@ def add_deployments(
                 _add_deployment(found, reader, name, body, only_accepted=only_accepted)
 
 
-def list_served_views(scope: Scope) -> Iterator[tuple[Object, Inventory]]:
-    """Yield each readable deployment with the views of its revisions."""
+def list_readers(scope: Scope, digest: str) -> Iterator[Object]:
+    """Yield the deployments that read a view, and those whose views are unknown."""
     with open_scope_registry(scope) as registry:
         reader = ModelReader(scope, registry)
         for name, body in _list_deployments(scope.target).items():
             if not isinstance(body, DamagedError):
                 _add_deployment(found := Inventory(), reader, name, body, only_accepted=True)
-                yield body, found
+                if digest in found.users or any(gap.is_required for gap in found.gaps):
+                    yield body
 
 
 def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:

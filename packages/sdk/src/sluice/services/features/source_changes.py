@@ -1,7 +1,7 @@
 """Checks and records a fill that gives deployed models the values of another source."""
 
 import json
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from sluice_components.materialize.relocation import relocate
 from sluice_components.materialize.views import OnlineView
@@ -14,7 +14,7 @@ from sluice_kube.resources import Object, name_of
 from sluice_ledger.audit import AuditKind, derive_event_id
 
 from sluice.services.audit_log.events import record_event
-from sluice.services.features.inventory import Scope, list_served_views
+from sluice.services.features.inventory import Scope, list_readers
 from sluice.services.installation.target import Target
 
 
@@ -24,27 +24,11 @@ class SourceChange:
 
     view: OnlineView
     before: ViewStatus
-    is_same_place: bool
-    """Whether the source is where it was, or has moved together with its project."""
-    deployments: tuple[str, ...] = ()
-
-    @property
-    def sources(self) -> tuple[str, str]:
-        """The old and the new source, each with its settings."""
-        options = self.view.options if self.before.options is None else self.before.options
-        return (
-            f"{self.before.source} {options}".strip(),
-            f"{self.view.address} {self.view.options}".strip(),
-        )
-
-    @property
-    def is_replacement(self) -> bool:
-        """Whether the source or its settings differ."""
-        return len(set(self.sources)) > 1
+    deployments: tuple[str, ...]
 
     def record(self, target: Target) -> None:
         """Add an entry for each deployment that reads the view."""
-        (old, new), spec = self.sources, self.view.spec
+        old, new, spec = self.before.source, self.view.address, self.view.spec
         data = {"view": spec.name, "definition": spec.digest, "previous": old, "source": new}
         data["check"] = "skipped" if self.view.allow_shrink else "passed"
         for name in self.deployments:
@@ -57,6 +41,8 @@ def review_fill(
 ) -> SourceChange | None:
     """Return what to record after the fill, or None for an ordinary one.
 
+    A view's digest covers its source as the project states it, so only the location can differ.
+
     Raises:
         FeatureError: The source has changed without confirmation, or without a required approval.
     """
@@ -64,39 +50,27 @@ def review_fill(
         return None
     moved = relocate(store, view, before)
     view = view.locate(moved.base)
-    change = SourceChange(
-        view=view, before=before, is_same_place=view.address in {before.source, moved.source}
-    )
-    if not (change.is_same_place or replace_source):
+    is_replaced = view.address not in {before.source, moved.source}
+    if is_replaced and not replace_source:
         check_source(moved, view.address)
-    if not (change.is_replacement or view.allow_shrink):
+    if view.address == before.source and not view.allow_shrink:
         return None
-    users = []
-    for body, found in list_served_views(scope):
-        own = [one for one in found.views if one.spec.digest == view.spec.digest]
-        if own or any(gap.is_required for gap in found.gaps):
-            _require_approval(body, change, own)
-            users.append(name_of(body))
-    return replace(change, deployments=tuple(users))
+    users = list(list_readers(scope, view.spec.digest))
+    for body in users if is_replaced else ():
+        _require_approval(body, view, moved.source)
+    return SourceChange(view=view, before=before, deployments=tuple(map(name_of, users)))
 
 
-def _require_approval(body: Object, change: SourceChange, packaged: list[OnlineView]) -> None:
-    governance, view = (body.get("status") or {}).get("governance") or {}, change.view
+def _require_approval(body: Object, view: OnlineView, current: str) -> None:
+    governance = (body.get("status") or {}).get("governance") or {}
     names = (one["name"] for one in governance.get("requirements", ()))
-    if not (
-        change.is_replacement
-        and governance
-        and (needs_approvals(names) or not governance["riskClass"])
-    ):
+    if not governance or (governance["riskClass"] and not needs_approvals(names)):
         return
-    is_known_place = change.is_same_place or replace(view, base="/").address == view.address
-    if is_known_place and any(one.source == view.source for one in packaged):
-        return  # the approval of the model covers the source that it was trained with
-    entries = [{"view": view.spec.name, "source": one} for one in change.sources]
+    entries = [{"view": view.spec.name, "source": one} for one in (current, view.address)]
     if entries[1] not in read_serving_spec(body).get("governance", {}).get("featureSources", ()):
         raise FeatureError(
             f"view {view.spec.name} was not filled, because {name_of(body)} is not approved for the"
-            f" source {change.sources[1]}",
+            f" source {view.address}",
             hint="add the following to its spec.governance, obtain the approvals, and fill again."
             " The first entry lets you return to the current source:"
             f" featureSources: {json.dumps(entries, ensure_ascii=False)}",

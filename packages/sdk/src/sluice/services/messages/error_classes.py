@@ -45,7 +45,7 @@ _CODES: Final[dict[type[errors.SluiceError], tuple[str, ...]]] = {
         "InvalidAuditLogFile", "InvalidAuditQuery", "InvalidBackupLocation", "InvalidCheckpoint",
         "InvalidDatabaseUrl", "InvalidModelUri", "InvalidRedaction", "InvalidStoreUrl",
         "MissingOption", "NewerCopyExists", "PartNotInBackup", "SharedDatabase",
-        "SourceShrank", "ViewSourceChanged",
+        "FeatureSourceUnapproved", "SourceShrank", "ViewSourceChanged",
     ),
     errors.NotFoundError: (
         "AttemptNotFound", "BackendNotInstalled",

@@ -39,7 +39,7 @@ def _assess_again(objects: KubernetesApi, deployment: Object, now: datetime) -> 
         return {**deployment, "status": shown | {"governance": None}}
     # These are slow to import, and only needed under a policy.
     from sluice_operator.controller import clearance_status, desired_spec, restore  # noqa: PLC0415
-    from sluice_operator.controller.clearance import Clearances  # noqa: PLC0415
+    from sluice_operator.controller.clearance import Clearances, Governed  # noqa: PLC0415
     from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS  # noqa: PLC0415
     from sluice_operator.kube.cache import ObjectCache  # noqa: PLC0415
 
@@ -53,6 +53,6 @@ def _assess_again(objects: KubernetesApi, deployment: Object, now: datetime) -> 
     known = clearance_status.restore_governance(deployment)
     found = Clearances(store).observe(key, spec, status, Governed(status=known), now)
     changes: dict[str, object] = {"governance": found.status and found.status.to_dict()}
-    if found.clearance and found.clearance.must_stop:
+    if status.candidate and found.clearance and found.clearance.must_stop:
         changes["traffic"] = {}
     return {**deployment, "status": shown | changes}
