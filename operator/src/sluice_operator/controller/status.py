@@ -16,6 +16,8 @@ from sluice_core.types import Observation, Revision, ServingStatus, Verdict
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
+from sluice_operator.controller.clearance_status import format_waiting_change
+from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
@@ -102,6 +104,9 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
+        governance = self.external.governance
+        if governance and governance.settings and (waiting := governance.settings.waiting):
+            message = format_message(f"{message}; {format_waiting_change(waiting)}")
         gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
@@ -139,7 +144,7 @@ class StatusView:
             "rejected": list(status.rejected) or None,
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
-            "gates": gates or (body.get("status") or {}).get("gates"),
+            "gates": add_waits(spec, status, gates) or (body.get("status") or {}).get("gates"),
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
@@ -444,6 +449,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
             "verdict": evidence.verdict.value,
             "samples": evidence.samples,
             "estimate": rounded(effect.est),
+            **measurement_to_dict(gate, state),
             "lower": rounded(effect.lo),
             "upper": rounded(effect.hi),
             "eHarm": rounded(evidence.e_harm),

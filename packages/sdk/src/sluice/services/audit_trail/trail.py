@@ -39,6 +39,7 @@ Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (
     *(AuditKind.DEPLOYMENT, AuditKind.TRAFFIC, AuditKind.CLEARANCE, AuditKind.APPROVAL),
     *(AuditKind.OVERRIDE, AuditKind.ACTION, AuditKind.VERDICT, AuditKind.TOKEN),
+    AuditKind.FEATURES,
 )
 DECISION_PENDING: Final = "DecisionPending"
 _SINGLE_ORIGINS: Final = 20
@@ -99,9 +100,10 @@ class AuditTrail:
     def histories(self) -> Mapping[Key, DeploymentHistory]:
         """The history of each deployment that the log has or that exists now, sorted by name."""
         grouped = defaultdict[Key, list[AuditEntry]](list, {key: [] for key in self.live})
-        entries = self.read(AuditQuery(deployment=self.name, kinds=_OF_DEPLOYMENT))
+        entries = self.read(AuditQuery(deployment=self.name))  # an older ledger lacks a kind
         for entry in merge_masked_copies(entries):
-            grouped[entry.namespace, entry.deployment].append(entry)
+            if entry.kind in _OF_DEPLOYMENT:
+                grouped[entry.namespace, entry.deployment].append(entry)
         if self.name and not grouped:
             raise NotFoundError(
                 f"the audit log has no deployment {self.name}",
