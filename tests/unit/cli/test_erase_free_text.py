@@ -12,9 +12,12 @@ from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN, TRAINING_RUN
 from sluice_ledger.audit import AuditKind
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.audit.sender import AuditSender
 from sluice_operator.controller.journal import compress
 from sluice_operator.laptop.home import NAMESPACE, Home
 from support.cli.command_line import sluice
+from support.ledger.audit import build_event, list_ids
 from support.local.audited import AuditedLaptop
 from support.local.audited_site import approve
 from support.local.simulated import NAME
@@ -122,7 +125,24 @@ def test_approvals_and_a_deleted_rejection_still_count_after_an_erasure(folder):
     clearance = laptop.run(3).home.rollouts.find(NAME)["status"]["governance"]
     assert clearance["stable"]["state"] == "Approved"
     assert f"{VALIDATOR} rejected" in json.dumps(clearance)
-    assert [one.kind for one in laptop.read_log() if SUBJECT in str(one)] == []
+
+
+def test_a_restart_does_not_copy_the_id_to_the_log_again(folder):
+    erase(SUBJECT)
+    laptop = AuditedLaptop.at(folder / ".sluice")
+    laptop.pass_time(timedelta(minutes=30))
+    assert [one.kind for one in laptop.run(3).read_log() if SUBJECT in str(one)] == []
+
+
+def test_the_operator_does_not_take_a_masked_copy_for_the_last_clearance(tmp_path):
+    old = build_event(0, kind=AuditKind.CLEARANCE, data={"message": REASON})
+    new = build_event(1, kind=AuditKind.CLEARANCE)
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        AuditSender(NAMESPACE, ledger.in_namespace).send([old, new])
+        assert ledger.redact_audit([0], actor="", reason="Erasure", subjects=[SUBJECT]) == 1
+        before = list_ids(ledger)
+        AuditSender(NAMESPACE, ledger.in_namespace).send([new])
+        assert list_ids(ledger) == before
 
 
 def test_redacting_a_masked_entry_redacts_its_copy(folder):

@@ -17,6 +17,7 @@ from sluice_ledger.audit import (
     derive_event_id,
     list_entries,
 )
+from sluice_ledger.audit.masking import LEDGER_WRITER, merge_masked_copies
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.interface import Ledger
 
@@ -127,8 +128,11 @@ class AuditSender:
 
     def _find_latest(self, kind: AuditKind, name: str) -> Recorded | None:
         if (kind, name) not in self._latest:
-            query = AuditQuery(deployment=name, kinds=(kind,), newest_first=True, limit=1)
-            self._latest[kind, name] = next(iter(self.read(query)), None)
+            query = AuditQuery(deployment=name, kinds=(kind,))
+            found = self.read(replace(query, newest_first=True, limit=1))
+            if found and found[0].writer == LEDGER_WRITER:  # it may be the copy of an old entry
+                found = merge_masked_copies(self.read(query))
+            self._latest[kind, name] = found[-1] if found else None
         return self._latest[kind, name]
 
     def _is_gone(self, cluster: KubernetesApi, store: ObjectCache, name: str) -> bool:

@@ -1,5 +1,6 @@
 """The commands of `sluice audit` that answer questions from the log."""
 
+import gc
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -56,6 +57,7 @@ def _open(
 
     from sluice_cli.audit_trail import Session
 
+    gc.set_threshold(50_000)  # each full collection would scan all entries again
     source = AuditSource(target=target, url=ledger, workspace=workspace)
     return Session(source=source, words=Wording(parse_zone(zone)), output=output)
 

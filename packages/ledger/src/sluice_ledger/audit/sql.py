@@ -115,7 +115,7 @@ class SqlAuditLog(ABC):
         with self._begin_write() as execute:
             tree = load_tree(execute, LOCK_HEAD)
             records = [self._find_redactable(execute, one) for one in sorted(set(sequences))]
-            deleted = _plan_redaction(execute, records, subjects)
+            deleted = _plan_redaction(records, subjects)
             for one in deleted:
                 execute("DELETE FROM audit_body WHERE sequence = :at", {"at": one.sequence})
             if deleted:
@@ -291,23 +291,14 @@ def _add_leaf(tree: MerkleTree, event: EncodedEvent, arrived: int, writer: str) 
 
 
 def _plan_redaction(
-    execute: Execute, records: Iterable[AuditRecord], subjects: Collection[str]
+    records: Iterable[AuditRecord], subjects: Collection[str]
 ) -> dict[AuditRecord, EncodedEvent | None]:
     """Return the records whose bodies are to be deleted, each with the copy to append."""
     present, mentions = (one for one in records if one.body is not None), Mentions(subjects)
     if not subjects:
         return {one: _copy_refusal(one) for one in present}
-    return {one: copy for one in present if (copy := _copy_masked(execute, one, mentions))}
-
-
-def _copy_masked(execute: Execute, record: AuditRecord, mentions: Mentions) -> EncodedEvent | None:
-    """Return a masked copy. That of an old clearance must not pass for the present state."""
-    copy = build_masked_copy(decode_record(record), mentions)
-    if copy and copy.kind is AuditKind.CLEARANCE:
-        later = AuditQuery(deployment=record.deployment, kinds=(copy.kind,), limit=1)
-        if select_page(execute, later, record.sequence + 1, record.namespace).records:
-            copy = replace(copy, data={**copy.data, "state": ""})
-    return encode_event(copy) if copy else None
+    copies = {one: build_masked_copy(decode_record(one), mentions) for one in present}
+    return {one: encode_event(copy) for one, copy in copies.items() if copy}
 
 
 def _copy_refusal(record: AuditRecord) -> EncodedEvent | None:

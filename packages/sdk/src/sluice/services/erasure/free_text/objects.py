@@ -43,8 +43,8 @@ _REMEDIES: Final = {
     GOVERNANCE_POLICY: "edit it and apply it again",
     ROLLOUT_RUN: "once you no longer need to replay or promote this rollout, {delete}",
     MODEL_ATTESTATION: "once its model no longer needs it, {delete}",
-    MODEL_DEPLOYMENT: "check its spec; its status quotes a reason until later rollouts displace it,"
-    " or you delete the deployment",
+    MODEL_DEPLOYMENT: "check its spec; its status quotes a reason until later rollouts and"
+    " decisions displace it, or you delete the deployment",
     MODEL_MONITOR: "its status quotes other objects and inputs, so erase again after those change",
     EVENT: "wait until it expires, or {delete}",
 }
@@ -105,7 +105,8 @@ def _is_editable(kind: Kind, body: Object, peers: Sequence[Object]) -> bool:
     """Return whether a new resource version leaves the order of actions and decisions intact."""
     if kind == MODEL_APPROVAL:
         second = body["metadata"]["creationTimestamp"]
-        tied = (one for one in peers if one["metadata"]["creationTimestamp"] == second)
+        own = (one for one in peers if one["spec"]["digest"] == body["spec"]["digest"])
+        tied = (one for one in own if one["metadata"]["creationTimestamp"] == second)
         return all(one["spec"]["decision"] == body["spec"]["decision"] for one in tied)
     return bool(body.get("status")) if kind == ROLLOUT_ACTION else kind in {INCIDENT, TRAINING_RUN}
 
