@@ -78,10 +78,12 @@ def build_deletion_event(name: str, uid: str, now: datetime) -> AuditEvent:
 def build_clearance_event(name: str, governance: Plain, now: datetime) -> AuditEvent:
     """Return `status.governance`. A message that only counts time does not change the ID."""
     data = {key: value for key, value in governance.items() if key != "refusals"}
+    if "released" in data:  # it remembers reasons, from which a subject may have been erased
+        data["released"] = _omit(data["released"], "reason")
     if settings := data.get("settings"):  # the values are in the entries of kind `deployment`
         data["settings"] = {key: settings.get(key) for key in ("waiting", "declined", "riskClass")}
     return AuditEvent(
-        id=derive_event_id(json.dumps(_omit_messages(data), sort_keys=True)),
+        id=derive_event_id(json.dumps(_omit(data, "message", "waiting"), sort_keys=True)),
         time=now,
         kind=AuditKind.CLEARANCE,
         actor=OPERATOR,
@@ -91,10 +93,10 @@ def build_clearance_event(name: str, governance: Plain, now: datetime) -> AuditE
     )
 
 
-def _omit_messages(value: object) -> object:
+def _omit(value: object, *keys: str) -> object:
     if isinstance(value, dict):
-        return {k: _omit_messages(v) for k, v in value.items() if k not in {"message", "waiting"}}
-    return list(map(_omit_messages, value)) if isinstance(value, list) else value
+        return {key: _omit(one, *keys) for key, one in value.items() if key not in keys}
+    return [_omit(one, *keys) for one in value] if isinstance(value, list) else value
 
 
 def identify_traffic(status: Status) -> tuple[int, str]:
