@@ -115,6 +115,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
@@ -194,6 +198,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
@@ -273,6 +281,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string

@@ -1820,6 +1820,29 @@ spec:
                     - Low
                     - Medium
                     - High
+                  featureSources:
+                    description: Other sources for the model's feature views, which a fill accepts once
+                      they are approved.
+                    type: array
+                    items:
+                      description: A source that may replace the one from which a feature view is filled.
+                      type: object
+                      required:
+                      - view
+                      - source
+                      properties:
+                        view:
+                          description: Name of the view.
+                          type: string
+                          maxLength: 256
+                          minLength: 1
+                        source:
+                          description: The source, as `sluice features fill` names it when it refuses
+                            the change.
+                          type: string
+                          maxLength: 4096
+                          minLength: 1
+                    maxItems: 32
               suspend:
                 description: Suspends the rollout. A candidate that is proven harmful is still rolled
                   back.
@@ -2410,6 +2433,43 @@ spec:
                     estimate:
                       description: Estimated ratio, rate or mean loss, depending on the comparison.
                       type: number
+                    scale:
+                      description: 'How to read `estimate`: as a Value, or as a Ratio, Difference or relative
+                        Change.'
+                      type: string
+                      maxLength: 128
+                    stableRate:
+                      description: Stable's share of bad events in this attempt, if the gate counts them.
+                      type: number
+                    candidateRate:
+                      description: The candidate's share of bad events in this attempt, if the gate counts
+                        them.
+                      type: number
+                    wait:
+                      description: Present while the current step waits for the gate.
+                      type: object
+                      properties:
+                        samples:
+                          description: Samples that count towards a Safe verdict in this step.
+                          type: integer
+                          minimum: 0
+                        minSamples:
+                          description: The fewest samples for a Safe verdict.
+                          type: integer
+                          minimum: 0
+                        progress:
+                          description: The part of the evidence for safety that this step has collected,
+                            from 0 to 1. Absent if it allows no estimate of the remaining time.
+                          type: number
+                        timeoutSeconds:
+                          description: How long after `step.since` the step times out.
+                          type: integer
+                          minimum: 0
+                        code:
+                          description: 'A special need or obstacle: Users, Positives, Bursts, DominantUser
+                            or LabelMismatch.'
+                          type: string
+                          maxLength: 128
                     lower:
                       description: Anytime-valid lower bound, if there is one.
                       type: number
@@ -3192,6 +3252,235 @@ spec:
                                 minimum: 0
                           maxItems: 64
                     maxItems: 64
+                  trainers:
+                    description: The people who trained or imported the model, according to the audit
+                      log.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 64
+                  settings:
+                    description: The settings that are in effect, and the changes that wait for approval.
+                    type: object
+                    properties:
+                      waiting:
+                        description: The fields whose change waits for approval while the spec names the
+                          stable model.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 128
+                        maxItems: 64
+                      waitingSince:
+                        description: When that change was first seen.
+                        type: string
+                        format: date-time
+                      declined:
+                        description: The rejections and revocations that are about such a change, and
+                          not about the model.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 200
+                      riskClass:
+                        description: The declared class, which applies until a lower one is approved.
+                        type: string
+                        maxLength: 128
+                      inEffect:
+                        description: The values by field that gateways, streams and the monitor use, as
+                          JSON.
+                        type: string
+                        maxLength: 1000000
+                      outputsByRevision:
+                        description: The `outputs` of each loaded revision as JSON, if they differ.
+                        type: string
+                        maxLength: 1000000
+                      stable:
+                        description: The revision that was stable when these settings were chosen.
+                        type: string
+                        maxLength: 128
+                      revisions:
+                        description: The settings of each revision that runs or can return.
+                        type: array
+                        items:
+                          description: The governed settings with which one revision was cleared.
+                          type: object
+                          properties:
+                            revision:
+                              description: Name of the revision.
+                              type: string
+                              maxLength: 128
+                            policyDigest:
+                              description: Digest of the rollout policy that they belong to, if it is
+                                known.
+                              type: string
+                              maxLength: 128
+                            values:
+                              description: The values by field, as JSON. A former stable revision keeps
+                                `outputs` and `fallback`.
+                              type: string
+                              maxLength: 1000000
+                        maxItems: 64
+                  tradeOff:
+                    description: The latest findings of gates that no user has accepted.
+                    type: object
+                    properties:
+                      findings:
+                        description: Each is `GATE/CONCERN`, or `VerdictOverturned` for late labels after
+                          a promotion.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 64
+                      attempt:
+                        description: The attempt in which they were found.
+                        type: integer
+                        minimum: 0
+                      digest:
+                        description: Digest of the model package.
+                        type: string
+                        maxLength: 128
+                      policyDigest:
+                        description: The value for `policyDigest` of a ModelApproval that is about these
+                          findings.
+                        type: string
+                        maxLength: 128
+                      state:
+                        description: Waiting, Approved, or Ended while the model has no rollout.
+                        type: string
+                        maxLength: 128
+                      requirements:
+                        description: The required approvals, and whether each is given.
+                        type: array
+                        items:
+                          description: One condition that the risk class sets for a release.
+                          type: object
+                          properties:
+                            name:
+                              description: Name of the condition.
+                              type: string
+                              maxLength: 128
+                            met:
+                              description: Whether the model meets it.
+                              type: boolean
+                            message:
+                              description: The evidence, or what is missing.
+                              type: string
+                              maxLength: 4096
+                        maxItems: 32
+                      approvers:
+                        description: The approvals that count.
+                        type: array
+                        items:
+                          description: One person's decision, copied from a ModelApproval.
+                          type: object
+                          properties:
+                            name:
+                              description: Name of the ModelApproval.
+                              type: string
+                              maxLength: 512
+                            by:
+                              description: The person's user name.
+                              type: string
+                              maxLength: 512
+                            role:
+                              description: Owner, Validator or Tester. Empty for an override.
+                              type: string
+                              maxLength: 128
+                            decision:
+                              description: Approve, Reject, Revoke or Override.
+                              type: string
+                              maxLength: 128
+                            digest:
+                              description: Digest of the model package.
+                              type: string
+                              maxLength: 128
+                            policyDigest:
+                              description: Digest of the rollout policy.
+                              type: string
+                              maxLength: 128
+                            reason:
+                              description: Reason for the decision.
+                              type: string
+                              maxLength: 512
+                            at:
+                              description: When the decision was made.
+                              type: string
+                              format: date-time
+                            expires:
+                              description: When the decision ends, if it does.
+                              type: string
+                              format: date-time
+                            sequence:
+                              description: 'For a remembered decision: its resource version, which orders
+                                those of the same second.'
+                              type: integer
+                              minimum: 0
+                        maxItems: 64
+                      override:
+                        description: The emergency override that is in effect.
+                        type: object
+                        properties:
+                          name:
+                            description: Name of the ModelApproval.
+                            type: string
+                            maxLength: 512
+                          by:
+                            description: The person's user name.
+                            type: string
+                            maxLength: 512
+                          role:
+                            description: Owner, Validator or Tester. Empty for an override.
+                            type: string
+                            maxLength: 128
+                          decision:
+                            description: Approve, Reject, Revoke or Override.
+                            type: string
+                            maxLength: 128
+                          digest:
+                            description: Digest of the model package.
+                            type: string
+                            maxLength: 128
+                          policyDigest:
+                            description: Digest of the rollout policy.
+                            type: string
+                            maxLength: 128
+                          reason:
+                            description: Reason for the decision.
+                            type: string
+                            maxLength: 512
+                          at:
+                            description: When the decision was made.
+                            type: string
+                            format: date-time
+                          expires:
+                            description: When the decision ends, if it does.
+                            type: string
+                            format: date-time
+                          sequence:
+                            description: 'For a remembered decision: its resource version, which orders
+                              those of the same second.'
+                            type: integer
+                            minimum: 0
+                  rebinding:
+                    description: Approvals that an upgrade has bound to another policy digest.
+                    type: object
+                    properties:
+                      policyDigest:
+                        description: The digest that the same spec had after the upgrade, under which
+                          they count.
+                        type: string
+                        maxLength: 128
+                      approvals:
+                        description: Their names.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 256
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.
                 type: array

@@ -117,6 +117,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
@@ -196,6 +200,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
@@ -275,6 +283,10 @@ spec:
                             type: integer
                             maximum: 10
                             minimum: 0
+                      independentValidator:
+                        description: Whether a person who trained or imported the model is excluded as
+                          its Validator.
+                        type: boolean
                       approvalLifetime:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string

@@ -111,7 +111,7 @@ class Clearances:
         approvals, wanted = self.list_decisions(key, known), build_revision(status.deployment, spec)
         last_class = self.audit.find_risk_class(key) if self.audit else ""
         settings = ApprovedSettings(spec, status, known.settings or SettingsStatus(), last_class)
-        spec = settings.keep_class(spec)
+        spec, assessed_class = settings.keep_class(spec), settings.risk_class
         assessor = Assessor(
             key=key,
             spec=spec,
@@ -159,7 +159,7 @@ class Clearances:
                     desired, shown, settings.waiting, is_stable=status.stable == wanted
                 ),
             ),
-            due=_find_due(desired, serving, now),
+            due=_find_due(desired, serving, now) if settings.risk_class == assessed_class else now,
         )
 
     def list_decisions(self, key: Key, known: GovernanceStatus | None) -> tuple[ModelApproval, ...]:

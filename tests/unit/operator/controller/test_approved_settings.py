@@ -114,7 +114,7 @@ def test_a_lower_class_needs_the_approvals_of_the_higher_one(world):
     assert outputs_of(world, "v1") is None
     world.approve("v1")
     assert outputs_of(world, "v1") == ALWAYS_ONE
-    assert world.governance["riskClass"] == "Low"
+    world.until(lambda: world.governance["riskClass"] == "Low", within=5)
     world.deploy("v1", outputs=FLAG)
     assert outputs_of(world, "v1") == FLAG
 

@@ -130,10 +130,11 @@ def list_readers(scope: Scope, digest: str) -> Iterator[Object]:
     with open_scope_registry(scope) as registry:
         reader = ModelReader(scope, registry)
         for name, body in _list_deployments(scope.target).items():
-            if not isinstance(body, DamagedError):
-                _add_deployment(found := Inventory(), reader, name, body, only_accepted=True)
-                if digest in found.users or any(gap.is_required for gap in found.gaps):
-                    yield body
+            if isinstance(body, DamagedError):
+                continue
+            _add_deployment(found := Inventory(), reader, name, body, only_accepted=True)
+            if digest in found.users or any(gap.is_required for gap in found.gaps):
+                yield body
 
 
 def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
