@@ -15,7 +15,7 @@ def describe_changes(body: Object, spec: Spec) -> dict[str, str]:
     if settings.get("stable") not in stored:
         return {}
     old, new = json.loads(stored[settings["stable"]]), select_settings(spec.to_dict())
-    changes = {}
+    changes: dict[str, str] = {}
     for path in list_changes(old, new):
         before, after = old.get(path), new.get(path)
         if path == "gates":
