@@ -26,7 +26,7 @@ from rich.text import Text
 
 ASSETS: Final = Path(__file__).resolve().parents[1] / "docs" / "assets"
 SLUICE: Final = Path(sys.executable).with_name("sluice")
-COLUMNS: Final = 120
+COLUMNS: Final = 100
 INPUTS: Final = {"plan": "BYTES", "age": "INT64", "monthly_minutes": "FP64"}
 TERMINAL_PAGE: Final = """<!DOCTYPE html><meta charset="utf-8">
 <body style="margin: 0; color: {foreground}; background: {background}">

@@ -31,6 +31,9 @@ def test_every_state_fits_and_has_no_statistics(path: Path) -> None:
         summary = summarize_rollout(state)
         assert summary.outcome
         assert summary.action or summary.state in {"Healthy", "Terminating"}
+        if summary.action and "promote" in summary.action.words:
+            assert "approv" in summary.outcome[0]
+            assert state.view["step"]
         assert not STATISTICS.search("\n".join(list_progress(summary)))
         for width in (40, 100):
             text = render_summary(Target(namespace="shop"), state.view, summary, width).plain

@@ -53,8 +53,8 @@ def set_condition(body, kind, status, reason, message):
     ("wait", "text"),
     [
         ({"samples": 81, "progress": 1}, "81 of 100 requests in this step; about 19 s to go"),
-        ({"samples": 81, "progress": 0}, "81 of 100 requests in this step; about 19 s or more"),
-        ({"samples": 400, "progress": 0.5}, "than the 400 in this step; about 81 s to go"),
+        ({"samples": 81, "progress": 0}, "81 of 100 requests in this step; 19 s or more"),
+        ({"samples": 400, "progress": 0.25}, "than 400 requests in this step; about 81 s to go"),
         ({"samples": 400, "progress": 0}, "no time estimate yet"),
         ({"samples": 0, "progress": 0}, "no requests in this step yet"),
         ({"samples": 81, "code": "DominantUser"}, "one user sends"),
@@ -69,13 +69,21 @@ def test_a_waiting_gate_shows_what_is_missing_apart_from_the_timeout(wait, text)
     assert "times out in 29 min" in describe_timeout(status, NOW)
 
 
+@pytest.mark.parametrize(("seconds", "has_remedy"), [(5, False), (60, True)])
+def test_the_first_labels_of_a_step_cause_no_advice(seconds, has_remedy):
+    gate = {"name": "quality", "metric": "Accuracy", "verdict": "Inconclusive"}
+    gate |= {"warningCode": "OneOutcome", "wait": {"samples": 0, "minSamples": 100}}
+    status = {"phase": "Shadowing", "code": "WaitingForGates", "step": {"since": NOW.isoformat()}}
+    assert bool(describe_gate(gate, status, NOW + timedelta(seconds=seconds)).remedy) is has_remedy
+
+
 def test_a_rollback_has_a_plain_cause_and_statistics_only_on_request(laptop):
     laptop.wants("2", FAILING).until(Phase.ROLLED_BACK).run(1)
     shown = run(laptop, "get", NAME)
     assert shown.splitlines()[:3] == [
         "churn: RolledBack",
         "churn/2 was rolled back, because it failed too many requests.",
-        "Clients were exposed to it: its share of the traffic reached 20%.",
+        "Clients were exposed to it, at a traffic weight of up to 20%.",
     ]
     assert shown.endswith("\n  sluice rollout explain churn\n")
     assert "e-value" not in shown

@@ -24,6 +24,7 @@ from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.simulation import world
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
+from support.admission.objects import policy
 from support.eventually import eventually
 from support.kube.forwarding_api import ForwardingApi
 from support.local.simulated import FAILING, HEALTHY, NAME, PLAN, SimulatedLaptop, wanted
@@ -127,9 +128,13 @@ def test_a_policy_adds_a_stream_without_starting_a_rollout(client, laptop, first
 
 
 @pytest.mark.slow
-def test_a_worse_model_is_rolled_back_until_it_is_retried(client, laptop, first):
+def test_a_worse_model_is_rolled_back_until_it_is_retried(client, laptop, first, capsys):
     rollout = client.deploy(BAD, name=NAME)
-    assert "errors" in fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)
+    message = fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout, progress=True)
+    assert "rolled back: Gate errors proved that it failed too many requests" in message
+    progress = capsys.readouterr().err
+    assert max(map(len, progress.splitlines())) <= 100
+    assert "e-value" not in progress + message
     assert laptop.world.routes.weights == {laptop.status.stable.name: 100}
     assert rollout.explain().outcome == "RolledBack"
 
@@ -406,6 +411,14 @@ def versions(laptop, registered, tmp_path):
     laptop.registry = WorkspaceRegistry(tracking_uri(workspace))
     laptop.restart()
     return [ModelVersion(name=NAME, version=n, digest=digest, workspace=workspace) for n in (1, 2)]
+
+
+@pytest.mark.integration
+def test_a_written_deployment_has_a_digest_only_under_a_policy(client, versions, tmp_path):
+    assert not load(client.write_deployment(NAME, tmp_path / "free.yaml")).spec.model.digest
+    client.apply(policy(namespaces=["default"]))
+    written = client.write_deployment(NAME, tmp_path / "governed.yaml")
+    assert load(written).spec.model.digest == versions[1].digest
 
 
 @pytest.mark.integration

@@ -9,7 +9,6 @@ from sluice_core.types import Verdict
 from sluice_kube.interface import Plain
 
 from sluice_operator.judge.label import describe_mismatch
-from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.rollout.concerns import find_open_gates
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.status import GateState, Status
@@ -72,6 +71,5 @@ def _find_need(state: GateState) -> str:
         "DominantUser": is_dominated(state),
         "Bursts": state.evidence.verdict is Verdict.SAFE,
         "Users": counts_users_once(state) or state.by_user,
-        "Positives": state.evidence.paired and MEASURES[state.test.kind].only_positives,
     }
     return next((code for code, holds in needs.items() if holds), "")

@@ -108,7 +108,7 @@ class TerminalDisplay:
         with show_changes(None) as update:
             yield lambda: update(series.read_snapshot())
         self.show_line(f"\n{_render_rollout(series).plain}")
-        self.show_line(f"users: {_describe_responses(series.generator).plain}")
+        self.show_line(f"traffic: {_describe_responses(series.generator).plain}")
         self._keep_outcome(series)
 
     def _keep_outcome(self, series: RolloutSeries) -> None:

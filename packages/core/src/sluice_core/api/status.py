@@ -205,7 +205,7 @@ class GateWait(StatusModel):
     timeout_seconds: Count = 0
     """How long after `step.since` the step times out."""
     code: Word = ""
-    """A special need or obstacle: Users, Positives, Bursts, DominantUser or LabelMismatch."""
+    """A special need or obstacle: Users, Bursts, DominantUser or LabelMismatch."""
 
 
 class GateStatus(StatusModel):

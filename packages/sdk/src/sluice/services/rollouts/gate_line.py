@@ -5,20 +5,25 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sluice_core.api.metric import METRICS, TALLY_METRICS, Family, GateRole, Metric
-from sluice_core.phase import TRIAL_PHASES
+from sluice_core.api.metric import BURST_METRICS, METRICS, TALLY_METRICS, Family, GateRole, Metric
+from sluice_core.phase import TRIAL_PHASES, Phase
 from sluice_core.text import format_count
 from sluice_operator.judge.formatting import format_percent
+from sluice_operator.judge.pairs.measures import MEASURES
 
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNINGS
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 Fields = Mapping[str, Any]
-MIN_PROGRESS: Final = 0.2
+MIN_PROGRESS: Final = 0.05
 MIN_SECONDS: Final = 3.0
 """With less progress or less time in a step, an estimate of the remaining time is mostly noise."""
-_UNITS: Final = {"Users": "user", "Positives": "positive label"}
+INITIAL_DEFICIT: Final = 0.5
+"""A mixture's log e-value lags behind linear growth, by about this part of its threshold."""
+SETTLING_SECONDS: Final = 30.0
+_EARLY_WARNINGS: Final = frozenset({"OneOutcome", "SelectiveLabels", "EarlierLabels"})
+"""The first labels of a step often cause these, so they count only after `SETTLING_SECONDS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +50,9 @@ def describe_gate(
     if gate["verdict"] == "Harm":
         is_observed = gate.get("role") == GateRole.OBSERVE
         text = _describe_harm(gate) + (" (not enforced)" if is_observed else "")
-        return GateLine(name, concern or "Harm", "warn" if concern or is_observed else "bad", text)
+        is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
+        label = concern if concern and not is_rejected else "Harm"
+        return GateLine(name, label, "warn" if concern or is_observed else "bad", text)
     if concern:
         text = _join(": ", CONCERNS.get(gate["concern"], ""), _measure(gate))
         return GateLine(name, concern, "warn", text)
@@ -58,7 +65,7 @@ def describe_gate(
         text = _join(": ", "within its margin", _measure(gate))
         return GateLine(name, "Safe", "good", _join("; ", text, WARNINGS.get(code, "")))
     unit, samples = _find_unit(gate), gate.get("samples")
-    text = f"no harm proven in {format_count(samples, unit)}" if samples else f"no {unit}s"
+    text = f"no verdict after {format_count(samples, unit)}" if samples else f"no {unit}s"
     text = OBSTACLES[code][0] if code in OBSTACLES else _join("; ", text, WARNINGS.get(code, ""))
     return GateLine(name, "Inconclusive", "plain", text)
 
@@ -66,13 +73,13 @@ def describe_gate(
 def describe_timeout(status: Fields, now: datetime) -> str:
     """Return when the current step stops waiting for its gates, or "" if it does not wait."""
     wait = next((gate["wait"] for gate in status.get("gates", ()) if "wait" in gate), None)
-    if wait is None or (spent := _measure_wait(status, now)) is None:
+    if wait is None or (spent := measure_wait(status, now)) is None:
         return ""
     left = format_seconds(max(wait["timeoutSeconds"] - spent, 0))
     return f"Without a verdict, this step times out in {left}."
 
 
-def _measure_wait(status: Fields, now: datetime) -> float | None:
+def measure_wait(status: Fields, now: datetime) -> float | None:
     """Return the seconds for which the step has waited for its gates, if its timer runs."""
     since = (status.get("step") or {}).get("since")
     if not since or status.get("code") != "WaitingForGates":
@@ -81,18 +88,19 @@ def _measure_wait(status: Fields, now: datetime) -> float | None:
 
 
 def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
-    wait, unit = gate["wait"], _find_unit(gate)
+    wait, unit, spent = gate["wait"], _find_unit(gate), measure_wait(status, now)
+    is_early = spent is not None and spent < SETTLING_SECONDS
     for code in (wait.get("code"), gate.get("warningCode")):
-        if code in OBSTACLES:
+        if code in OBSTACLES and not (is_early and code in _EARLY_WARNINGS):
             text, remedy = OBSTACLES[code]
             return GateLine(gate["name"], "Waiting", "warn" if remedy else "active", text, remedy)
-    count, estimate = wait["samples"], _estimate_time(wait, _measure_wait(status, now))
+    count, estimate = wait["samples"], _estimate_time(wait, spent)
     if not count:
         text = f"no {unit}s in this step yet; needs at least {max(wait['minSamples'], 1):,}"
     elif count < wait["minSamples"]:
         text = f"{count:,} of {wait['minSamples']:,} {unit}s in this step"
     else:
-        text = _describe_gap(gate) or f"needs more {unit}s than the {count:,} in this step"
+        text = _describe_gap(gate) or f"needs more than {count:,} {unit}s in this step"
     return GateLine(gate["name"], "Waiting", "active", _join("; ", text, estimate))
 
 
@@ -113,11 +121,12 @@ def _estimate_time(wait: Fields, spent: float | None) -> str:
         return ""
     counted = wait["samples"] / max(wait["minSamples"], 1)
     is_known = wait["progress"] >= MIN_PROGRESS
-    done = min(wait["progress"], counted) if is_known else counted
+    proven = (wait["progress"] + INITIAL_DEFICIT) / (1 + INITIAL_DEFICIT)
+    done = min(proven, counted) if is_known else counted
     if done >= 1 or spent < MIN_SECONDS:
         return "" if is_known else "no time estimate yet"
     left = format_seconds(max(spent * (1 - done) / done, 1))
-    return f"about {left} to go" if is_known else f"about {left} or more to go"
+    return f"about {left} to go" if is_known else f"{left} or more to go"
 
 
 def needs_labels(gate: Fields) -> bool:
@@ -126,9 +135,11 @@ def needs_labels(gate: Fields) -> bool:
 
 
 def _find_unit(gate: Fields) -> str:
-    known = METRICS.get(gate.get("metric", ""))
-    unit = "request" if known and known.family is Family.FAILURES else "prediction"
-    return _UNITS.get(gate.get("wait", {}).get("code"), "label" if needs_labels(gate) else unit)
+    if gate.get("wait", {}).get("code") == "Users":
+        return "user"
+    if needs_labels(gate):
+        return "positive label" if MEASURES[gate["metric"]].only_positives else "label"
+    return "request" if gate.get("metric") in BURST_METRICS else "prediction"
 
 
 def _describe_harm(gate: Fields) -> str:

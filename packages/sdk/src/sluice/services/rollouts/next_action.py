@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Final
 
 from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
 from sluice_operator.rollout.status import PauseReason
 
-from sluice.services.rollouts.gate_line import GateLine, needs_labels
+from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
 from sluice.services.rollouts.view import find_condition
 
@@ -21,7 +22,9 @@ class NextAction:
     words: Sequence[str] = ()
 
 
-WAIT: Final = NextAction("wait; the rollout continues automatically")
+FIRST_REQUEST_SECONDS: Final = 10.0
+"""How long a step may count no requests before that needs an action."""
+WAIT: Final = NextAction("wait; Sluice continues automatically")
 _RESUME: Final = ("when you are ready, continue the rollout", "rollout resume")
 _APPROVE: Final = ("if the candidate may continue, approve this step", "rollout promote")
 _ACTIONS: Final[dict[str, tuple[str, str]]] = {
@@ -46,7 +49,6 @@ _ACTIONS: Final[dict[str, tuple[str, str]]] = {
         "apply a fixed model, or the stable one. For the evidence",
         "rollout explain",
     ),
-    Phase.ROLLING_BACK: ("wait; the rollback finishes automatically", ""),
 }
 """The instruction and the command for a pause reason, a status code or a phase."""
 
@@ -69,15 +71,12 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
     if view["phase"] == STOPPED:
         yield NextAction("start Sluice", ("up",))
     if view["outage"] and view["phase"] != Phase.TERMINATING:
-        if find_condition(view, "Paused").get("reason") == PauseReason.STABLE_AWAY:
-            text = "repair the stable model or, if you cannot, promote the unproven candidate"
-            yield NextAction(text, ("rollout", "promote", name, "--full"))
-        yield NextAction("unless the model is restarting, fix the cause or apply a working model")
+        yield NextAction("unless stable is restarting, fix the cause or apply a working model")
     if view.get("followUp", {}).get("overturned"):
         if view["candidate"]:
             text = "let this rollout finish, or abort it and then undo the promotion"
             yield NextAction(text, ("rollout", "abort", name))
-        text = "unless you accept this model, return to the previous one"
+        text = "return to the previous model, unless you keep this one with `rollout accept`"
         yield NextAction(text, ("rollout", "undo", name))
     if not (view["candidate"] or view.get("governance", {}).get("waiting")):  # may be the remedy
         yield from _investigate(snapshot, incidents)
@@ -101,7 +100,9 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if view.get("governance", {}).get("waiting"):
         rejected = NextAction("apply another model. For the approvers' reasons", review.words)
         yield rejected if is_rejected(view) else review
-    for key in ((status.get("pause") or {}).get("reason"), status.get("code"), view["phase"]):
+    phase = view["phase"] if snapshot.is_settled else ""
+    code = "" if status.get("retreat") else status.get("code")  # the cause of the rollback
+    for key in ((status.get("pause") or {}).get("reason"), phase, code):
         if key in _ACTIONS:
             text, command = _ACTIONS[key]
             yield NextAction(text, (*command.split(), name) if command else ())
@@ -115,17 +116,18 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
 
 def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[NextAction]:
     status = snapshot.body["status"]
-    if not status.get("candidate"):
+    if not status.get("candidate") or status.get("retreat"):
         return
     if status.get("code") in {"WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics"}:
         yield NextAction("restore the data of the gates, and the rollout continues automatically")
     yield from (NextAction(line.remedy) for line in lines if line.remedy)
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
-    if not all(map(needs_labels, empty)):
-        yield NextAction("make sure that the deployment receives requests")
-    elif empty:
+    spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
+    if any(map(needs_labels, empty)):
         yield NextAction("send requests, and submit their labels", ("ledger", "label", "FILE"))
+    if empty and (spent >= FIRST_REQUEST_SECONDS or status.get("pause")):
+        yield NextAction("make sure that the deployment receives requests")
     if status.get("code") == PauseReason.INCONCLUSIVE:
         words = ("rollout", "resume", snapshot.view["name"])
         yield NextAction("abort the rollout, or give the gates more time", words)

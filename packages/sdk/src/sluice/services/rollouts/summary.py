@@ -29,7 +29,7 @@ _REPLACED: Final = frozenset(
         *("WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics", "WaitingForClearance"),
         *("StepStarted", "RolloutStarted", "Initializing", "WaitingForReady", "Promoting"),
         *("Promoted", "WaitingForApproval", "WaitingForResume", "Reverted", "Superseded"),
-        *("WaitingForRouter", "NotCleared"),
+        *("WaitingForRouter", "NotCleared", "Unapproved", "Suspended"),
     }
 )
 """The codes of messages whose content is in the outcome, the gates or the next action."""
@@ -39,6 +39,7 @@ _ACTIVITIES: Final[dict[str, str]] = {
     "WaitingForMetricsSource": "gets no traffic until its gates receive data",
     "WaitingForMetrics": "is waiting, because a gate receives no data",
     "WaitingForRouter": "is waiting for the router to apply the traffic split",
+    "Suspended": "keeps its current traffic, because the rollout is suspended",
     Phase.INITIALIZING: "is starting as the first model",
     Phase.PREPARING: "is starting",
     Phase.SHADOWING: "is being tested on copies of the requests",
@@ -158,7 +159,9 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         yield _describe_idle(snapshot)
     else:
         yield _describe_activity(status)
-        if status.get("code") not in _REPLACED:
+        has_waits = any("wait" in one for one in status.get("gates", ()))
+        is_from_older_operator = status.get("code") == "WaitingForGates" and not has_waits
+        if status.get("code") not in _REPLACED or is_from_older_operator:
             yield name_models(snapshot.view, status.get("decided") or status["message"])
 
 
@@ -200,10 +203,12 @@ def _describe_activity(status: Object) -> str:
     return f"{candidate} {activity}."
 
 
-def _describe_ending(snapshot: Snapshot, ending: Object, verb: str = "") -> Iterator[str]:
+def _describe_ending(
+    snapshot: Snapshot, ending: Object, verb: str = "was rolled back"
+) -> Iterator[str]:
     """Yield why a candidate lost its traffic, and whether clients were affected."""
     if not ending:
-        yield "The model in the spec was rolled back earlier, so no rollout starts."
+        yield "The model in the spec was rolled back earlier."
         return
     model, code = _name(ending["revision"]), ending.get("code", "")
     if ending["outcome"] == Outcome.PROMOTED:
@@ -213,7 +218,7 @@ def _describe_ending(snapshot: Snapshot, ending: Object, verb: str = "") -> Iter
         if code == "GateHarm":
             metric = find_deciding_gate(snapshot.body).get("metric", "")
             cause = f", because {HARMS.get(metric, 'a gate proved harm')}"
-        yield f"{model} {verb or ENDINGS[ending['outcome']]}{cause}."
+        yield f"{model} {verb}{cause}."
         if code not in _REPLACED:
             yield name_models(snapshot.view, ending["cause"])
     yield describe_exposure(ending["peakWeight"])
@@ -222,7 +227,7 @@ def _describe_ending(snapshot: Snapshot, ending: Object, verb: str = "") -> Iter
 def describe_exposure(peak_weight: int) -> str:
     """Return whether clients got the predictions of a candidate that was rolled back."""
     if peak_weight:
-        return f"Clients were exposed to it: its share of the traffic reached {peak_weight}%."
+        return f"Clients were exposed to it, at a traffic weight of up to {peak_weight}%."
     return "No client was affected, because it never served live traffic."
 
 
@@ -261,9 +266,11 @@ def _list_notes(snapshot: Snapshot) -> Iterator[str]:
 
 
 def _is_shown_elsewhere(snapshot: Snapshot, condition: Object) -> bool:
-    """Return whether an alert or a gate's line has the content of a condition."""
+    """Return whether a condition adds nothing to the alerts, the outcome and the gates."""
     reason, phase = condition["reason"], snapshot.body["status"]["phase"]
-    if condition["type"] != "QualityJudged" or reason == "NoQualityGate":
-        return bool(reason == "Alarm")
+    if condition["type"] != "QualityJudged":
+        return condition["type"] == "MonitorOk" and reason in {"Alarm", "Ok"}
+    if reason == "NoQualityGate":
+        return phase in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
     is_promoted = phase in {Phase.HEALTHY, Phase.BAKING}
     return not is_promoted or reason in {"QualityHarm", "QualityTradeOff"}
