@@ -6,28 +6,17 @@ from pathlib import Path
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
-from sluice_kube.errors import ClusterError, ForbiddenError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import parse_alias
 
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.governance_objects import create_record, list_policies
+from sluice.services.installation.governance_objects import create_record, is_governed
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import Model, list_stable_revisions
-
-
-def is_governed(rollouts: Rollouts, deployment: Object) -> bool:
-    """Return whether a policy applies. For users who cannot read policies, the object decides."""
-    try:
-        return bool(list_policies(rollouts.cluster, rollouts.namespace))
-    except ForbiddenError:
-        return any("governance" in (deployment.get(part) or {}) for part in ("spec", "status"))
-    except ClusterError:  # the CRD is not installed, or the next request reports the problem
-        return False
 
 
 def attach_to_deployments(

@@ -9,7 +9,8 @@ from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.registry.uri import parse_alias
 
-from sluice.services.approvals.attach import build_from_package, is_governed
+from sluice.services.approvals.attach import build_from_package
+from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import inform

@@ -24,9 +24,10 @@ from sluice_operator.registry.uri import format_version, parse_alias, parse_vers
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
-from sluice.services.approvals.attach import attach_to_deployments, is_governed
+from sluice.services.approvals.attach import attach_to_deployments
 from sluice.services.audit_log.events import forward_training, submit_event
 from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.local import control as local
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry import Registry

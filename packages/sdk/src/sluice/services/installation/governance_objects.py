@@ -10,15 +10,17 @@ from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.validation.governance import GovernanceObject
 from sluice_core.errors import SpecError
-from sluice_kube.errors import AlreadyExistsError
+from sluice_kube.errors import AlreadyExistsError, ClusterError, ForbiddenError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
     GOVERNANCE_POLICY,
     MODEL_APPROVAL,
     MODEL_ATTESTATION,
     Kind,
+    Object,
     name_of,
 )
+from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.messages.notices import warn
 
@@ -101,6 +103,16 @@ def _warn_ungoverned(namespace: str) -> None:
         f"no policy governs the namespace {namespace}, so its models are rolled out without"
         " approvals, including any that were waiting or rejected"
     )
+
+
+def is_governed(rollouts: Rollouts, deployment: Object) -> bool:
+    """Return whether a policy applies. For users who cannot read policies, the object decides."""
+    try:
+        return bool(list_policies(rollouts.cluster, rollouts.namespace))
+    except ForbiddenError:
+        return any("governance" in (deployment.get(part) or {}) for part in ("spec", "status"))
+    except ClusterError:  # the CRD is not installed, or the next request reports the problem
+        return False
 
 
 def list_policies(api: KubernetesApi, namespace: str) -> list[GovernancePolicy]:

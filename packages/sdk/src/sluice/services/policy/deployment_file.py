@@ -17,8 +17,8 @@ from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
-from sluice.services.approvals.attach import is_governed
 from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn

@@ -10,7 +10,6 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
 
-from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollouts.gate_line import GateLine, describe_gate, describe_timeout
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
@@ -182,9 +181,11 @@ def _describe_idle(snapshot: Snapshot) -> str:
         return f"The stable model {stable} does not serve requests."
     if last.get("code") == "AllStepsDone":
         return f"{stable} was promoted, and serves all requests."
-    ending = ENDINGS.get(last.get("outcome", ""))
-    earlier = f" Earlier, {_name(last['revision'])} {ending}." if ending else ""
-    return f"{stable} serves all requests.{earlier}"
+    if last.get("outcome") in {None, Outcome.PROMOTED}:
+        return f"{stable} serves all requests."
+    return (
+        f"{stable} serves all requests. The last candidate, {_name(last['revision'])}, was removed."
+    )
 
 
 def _describe_activity(status: Object) -> str:
