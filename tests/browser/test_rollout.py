@@ -17,7 +17,7 @@ from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from support.cli.demo_played import answer, taken_back
-from support.console.browser import check_page, open_page, visit
+from support.console.browser import PHONE, check_page, open_page, visit
 from support.console.rollouts import (
     ADDRESS,
     ERRORS,
@@ -72,8 +72,11 @@ def test_a_rollback_is_explained_and_the_next_rollout_is_aborted_by_keyboard(pag
 
         start(laptop, "3", USUAL, STEPS, GATES).until(Phase.PROGRESSING, 60).run(12)
         visit(page, ADDRESS)
-        expect(page.locator("#status")).to_contain_text("Waiting for a verdict from latency")
+        expect(page.locator("#status")).to_contain_text("Waiting for gate “latency”")
         check_page(page, "rollout")
+        page.set_viewport_size(PHONE)
+        assert page.evaluate("document.body.scrollHeight") < 4500
+        page.get_by_text("Other actions").click()
         page.get_by_role("link", name="Promote fully").click()
         check_page(page, "rollout-confirmation")
 

@@ -31,6 +31,7 @@ _RUN_AXE = """async () => {
   if (extra > 0) problems.push(`the page is ${extra} pixels wider than the window`);
   const ids = [...document.querySelectorAll("[id]")].map((one) => one.getAttribute("id"));
   problems.push(...ids.filter((id, at) => ids.indexOf(id) !== at).map((id) => `repeated id ${id}`));
+  if (document.querySelectorAll(".primary").length > 1) problems.push("several main actions");
   closed.forEach((one) => { one.open = false; });
   return problems;
 }"""

@@ -1,5 +1,6 @@
 """Requests the console's pages without a browser, for the fast tier."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -25,6 +26,8 @@ class Html(HTMLParser):
         self._texts: dict[str, list[str]] = {}
         self._open: list[str] = []
         self.feed(response.text)
+        found = re.findall(r'class="[^"]*\bprimary"[^>]*>([^<]*)', response.text)
+        self.main_actions: list[str] = found
 
     def __contains__(self, key: str) -> bool:
         return key in self._texts

@@ -41,15 +41,18 @@ class Package:
         return attest_package(opened, [sign_package(opened, KEY)])
 
 
-def build_packages(folder: Path) -> list[Package]:
-    """Two signed packages. The second has another estimator, and another schema."""
+def build_packages(folder: Path, *, improves: bool = False) -> list[Package]:
+    """Two signed packages. The second has another estimator, and is better or has a new schema."""
     common = {"slices": ["hour"], "protected": ["carrier"]}
     schema = trip_project().model_dump(mode="json", by_alias=True)["schema"]
     schema[2]["categories"].append("DD")
     forest = {"class": "sklearn.ensemble.RandomForestClassifier"}
     forest["parameters"] = {"n_estimators": 10, "max_depth": 4}
     found = []
-    for version, changes in enumerate(({}, {"schema": schema, "estimator": forest}), start=1):
+    both = (
+        ({"estimator": forest}, {}) if improves else ({}, {"schema": schema, "estimator": forest})
+    )
+    for version, changes in enumerate(both, start=1):
         place = folder / "churn" / str(version) / "package"
         digest = trip_package(place.parent, trip_project(**common, **changes))
         write_signature(place.as_uri(), "", digest, sign_package(ModelPackage.open(place), KEY))

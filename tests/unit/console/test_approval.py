@@ -72,9 +72,9 @@ def test_the_candidate_is_beside_stable_with_the_numbers_of_the_command(waiting,
     ]
     assert float(low) < new["accuracy"] < float(high) < float(low) + 0.1
     assert page["slice-1"].startswith("Accuracy by hour")
-    signs = {name: -1 if name in {"brier", "log_loss"} else 1 for name in new}
-    worse = sum(sign * (new[name] - old[name]) < 0 for name, sign in signs.items())
-    assert page["tally"].endswith(f"of {len(new)} metrics, and worse on {worse}.")
+    assert "scores worse on accuracy, " in page["tally"]
+    assert "recall" in page["same-metrics"]
+    assert page.main_actions == ["See the hold-out metrics"]
     assert "Built-in guardrails rejections, canary-quality" in page["policy"]
     assert "BB" in page["protected-1"]
     assert page["schema"] == "Schema change carrier: adds the category DD"

@@ -59,7 +59,7 @@ def test_what_needs_a_person_is_listed_by_urgency_with_a_link_to_act(site):
         "credit: credit/1 serves without a valid approval": "credit/approval?model=stable",
     }
     topics = [page[key].split()[0] for key, _ in found]
-    assert " ".join(topics) == "Outage Rollback Incident Approval Approval Paused No Warning"
+    assert " ".join(topics) == "Outage Incident No Paused Approval Approval Rollback Warning"
     assert "out of memory" in page["findings"]
     assert "all-clear" not in page
 

@@ -128,9 +128,10 @@ def test_a_stopped_installation_shows_the_last_rollback_and_its_own_start_comman
     laptop.wants("1").until(Phase.HEALTHY)
     start(laptop, "2", FAILING, WAIT, [ERRORS]).until(Phase.ROLLED_BACK)
     target = Target(home=laptop.home.root, workspace=Path("models"))
-    rollback, remedy = read_rollout_page(target, NAME).headline.details
+    page = read_rollout_page(target, NAME)
+    rollback, remedy = page.headline.details[0], target.format_command(*page.advice.words)
     assert rollback.startswith("churn/2 was rolled back. Gate “errors” proved harm.")
-    assert f"`sluice up --workspace models --home {target.home}`" in remedy
+    assert remedy == f"sluice up --workspace models --home {target.home}"
     assert choose_installation(target).find_workspace() == Path("models")
 
 
@@ -188,9 +189,9 @@ def test_a_verdict_comes_from_the_status_and_not_from_the_evidence(serving):
     (tile,) = read_page(serving).attempt.tiles
     _, safety = tile.bars
     assert (safety.fraction, safety.colour, tile.is_awaited) == (1, "muted", True)
-    assert "not proven" in tile.sentence
     goal = "must prove that the candidate has a rate of errors below 9 times that of stable"
-    assert goal in read_page(serving).headline.details[0]
+    assert goal in tile.sentence
+    assert "of 1,000,000 requests in this step" in read_page(serving).headline.details[0]
     assert replace(safety, value=0.0).fraction == 0
 
 

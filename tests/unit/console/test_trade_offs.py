@@ -1,6 +1,7 @@
 """Trade-offs and overturned promotions in the console, the CLI and the Python API."""
 
 import json
+import re
 
 import pytest
 import sluice
@@ -45,6 +46,10 @@ def test_an_accepted_trade_off_is_promoted_and_explained(tmp_path):
         assert "precision" in page["status"]
         assert "Trade-off" in page["gate-quality"]
         assert "action-resume" not in page
+        assert page.main_actions == ["Accept"]
+        recall, precision = re.findall(r"better Stable (\S+)% Candidate (\S+)%", page["status"])
+        assert float(recall[0]) < float(recall[1])
+        assert float(precision[0]) > float(precision[1])
         (link,) = find_links(console.get(ADDRESS).text, "/actions/accept")
         assert "recall" in console.read(link)["unproven"]
         assert "Trade-off" in run(laptop, "get")
@@ -65,7 +70,7 @@ def test_an_overturned_promotion_is_reported_until_it_is_accepted(overturned):
     with hold_lock(overturned.home), open_console(Target(home=overturned.home.root)) as console:
         page = console.read(ADDRESS)
         assert "contradict" in page["status"]
-        assert "action-undo" in page
+        assert page.main_actions == ["Undo promotion of churn/2"]
         assert "action-accept" in page
         assert "contradict" in console.get("/").text
         assert "contradict" in run(overturned, "get")
@@ -117,6 +122,8 @@ def test_a_rollback_is_explained_with_every_metric_of_a_classifier(tmp_path):
     report = (tmp_path / "report.html").read_text()
     for noun in ("mean cost", "log loss", "Brier score", "ROC AUC", "predicted total"):
         assert f"Change in {noun} from stable" in report
+    for name in ("Mean cost", "Log loss", "ROC AUC", "Recall of class 1", "Mean prediction"):
+        assert f'<figcaption><span class="typed">{name}<' in report
 
 
 @pytest.mark.parametrize(

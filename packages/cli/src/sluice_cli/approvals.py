@@ -8,6 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
+from sluice.services.approvals.comparison import describe_differences
 from sluice.services.approvals.decisions import Intent, check_digests, check_intent, record_decision
 from sluice.services.approvals.requests import list_requests, read_request
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult, format_time
@@ -50,6 +51,8 @@ def show_waiting(target: Target, output: Output) -> None:
         waived = f", overridden until {format_time(one.override.expires)}" if one.override else ""
         model = one.summarize()["model"] + (f", class {one.risk_class}" if one.risk_class else "")
         print_text(f"{one.deployment}: {model}{waived}")
+        if one.harm:
+            print_text(f"  Proven harmful in attempt {one.harm.attempt}. {one.harm.summary}")
         for unmet in one.unmet:
             print_text(f"  {unmet.name}: {to_one_line(unmet.message)}")
         command = target.format_command("approvals", one.deployment, *_select_stable(one))
@@ -63,12 +66,28 @@ def show_request(target: Target, name: str, output: Output, *, stable: bool) -> 
         print_json(request.to_dict())
         return
     console.print(_render_request(request))
+    if request.harm:
+        _advise_on_harm(target, request, request.harm.attempt)
+        return
+    if differences := describe_differences(request):
+        console.print(Text(differences))
     digests = ("--digest", request.digest, "--policy-digest", request.policy_digest)
     for role in (
         _ROLES[one.name] for one in request.unmet if one.name in _ROLES and request.digest
     ):
         words = ("--role", role, "--reason", "TEXT", *_select_stable(request), *digests)
         print_text(f"to approve as {role}: {target.format_command('approve', name, *words)}")
+
+
+def _advise_on_harm(target: Target, request: ApprovalRequest, attempt: int) -> None:
+    warning = f"Do not approve {request.model.uri}: it was proven harmful in attempt {attempt}."
+    console.print(Text(warning, style="bold red"))
+    name, reject = request.deployment, ("--role", "ROLE", "--reason", "TEXT")
+    for purpose, words in (
+        ("to see why", ("rollout", "explain", name, "--attempt", str(attempt))),
+        ("to reject it", ("reject", name, *reject, *_select_stable(request))),
+    ):
+        print_text(f"{purpose}: {target.format_command(*words)}")
 
 
 def _select_stable(request: ApprovalRequest) -> tuple[str, ...]:

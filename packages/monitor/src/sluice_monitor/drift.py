@@ -9,8 +9,8 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_core.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
 from sluice_core.api.monitor import Monitor
-from sluice_package.bins import CategoryBins
-from sluice_package.reference import Reference
+from sluice_package.bins import CategoryBins, NumberBins
+from sluice_package.reference import CONFIDENCE, Reference
 from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
@@ -190,6 +190,9 @@ class DriftChecker:
         is_ignored = is_input and name in self._spec.ignore_columns
         importance = known.get(name, 1 / len(self._tests[part]))
         examples = state.new_categories.get(name, {}) if is_input else {}
+        if not is_input and name == CONFIDENCE and isinstance(bins, NumberBins):
+            # The sketch rounds the last edge up, but no probability exceeds 1.
+            bins = bins.model_copy(update={"edges": tuple(min(edge, 1) for edge in bins.edges)})
         return ColumnStatus(
             name=name,
             alarm=bool(column.alarm) and not is_ignored and not self._is_warming_up(column),

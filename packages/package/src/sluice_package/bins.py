@@ -73,7 +73,12 @@ class NumberBins(BaseModel):
         """The edges, formatted with just enough digits to distinguish them."""
         edges = [edge if abs(edge) > np.finfo(np.float64).tiny else 0 for edge in self.edges]
         choices = [tuple(f"{edge:.{digits}g}" for edge in edges) for digits in (5, 7, 12)]
-        return max(choices, key=lambda texts: len(set(texts)))
+        texts = max(choices, key=lambda texts: len(set(texts)))
+        # A probability just below 1 must not be rounded up, or values would seem to exceed 1.
+        return tuple(
+            f"{edge:.9g}" if text == "1" and edges[0] < edge < 1 else text
+            for edge, text in zip(edges, texts, strict=True)
+        )
 
     @property
     def names(self) -> tuple[str, ...]:

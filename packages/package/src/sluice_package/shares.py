@@ -101,5 +101,7 @@ def _score_numbers(bins: NumberBins) -> list[tuple[str, NDArray[Any]]]:
         if below[last] <= 1 / 2:
             scores.append((f"below {text}", (places != MISSING) & (places <= last)))
         else:
-            scores.append((f"above {text}", places > last))
+            # Edges are inclusive, which matters for a probability of exactly 1.
+            name = "at least 1" if bins.edges[last - 1] == 1 else f"above {text}"
+            scores.append((name, places > last))
     return [*scores, (MEAN_RANK, np.where(places == MISSING, 1 / 2, below - filled / 2))]

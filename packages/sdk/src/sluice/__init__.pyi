@@ -50,6 +50,7 @@ from .services.approvals.results import Condition as Condition
 from .services.approvals.results import Decision as Decision
 from .services.approvals.results import DecisionResult as DecisionResult
 from .services.approvals.results import ModelEvidence as ModelEvidence
+from .services.approvals.results import RolloutVerdict as RolloutVerdict
 from .services.audit_log.verification import AuditVerification as AuditVerification
 from .services.audit_trail.dossier import Dossier as Dossier
 from .services.audit_trail.results import AuditedDeployment as AuditedDeployment

@@ -12,6 +12,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import LabelProblem, PairEvidence
 from sluice_operator.judge.pairs import table
+from sluice_operator.judge.pairs.measure import Figure
 from sluice_operator.judge.pairs.sample import UsableTally
 from sluice_operator.judge.pairs.unpaired import UNPAIRED_TEXTS
 from sluice_operator.message import Message
@@ -40,6 +41,16 @@ def estimate_pair_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
     """Return the estimate and its bounds."""
     usable = _read(test, evidence)
     return usable.measure.find_effect(test, usable.sample) if evidence.samples else Effect()
+
+
+def list_pair_figures(test: GateHypotheses, evidence: Evidence) -> list[Figure]:
+    """Return both models' values, or nothing if the gate has no usable pairs."""
+    if evidence.paired is None:
+        return []
+    usable = _read(test, evidence)
+    measure, sample = usable.measure, usable.sample
+    count = (sample.losses if measure.needs_labels else sample.values)[0]
+    return measure.list_figures(test, sample) if count else []
 
 
 def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:

@@ -9,7 +9,7 @@ from sluice_operator.judge.e_values import BoolArray, FloatArray
 from sluice_operator.judge.error_gain import Gain
 from sluice_operator.judge.evidence import Effect
 from sluice_operator.judge.hypothesis import GateHypotheses
-from sluice_operator.judge.pairs.measure import Measure, Sample
+from sluice_operator.judge.pairs.measure import Figure, Measure, Sample
 from sluice_operator.judge.pairs.rows import PairRows, Values
 from sluice_operator.judge.pairs.wealth import bet_on_errors
 
@@ -44,6 +44,11 @@ class Accuracy(Measure):
     @override
     def build_gain(self, test: GateHypotheses, sample: Sample, limit: float) -> Gain:
         return Gain(1.0, -1.0, limit)
+
+    @override
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
+        stable, candidate = 1 - sample.losses[1:3] / sample.losses[0]
+        return [Figure("accuracy", stable, candidate, 1, is_share=True)]
 
 
 class Cost(Measure):
@@ -149,11 +154,16 @@ class Ranking(Measure):
         return Effect(est=-self.estimate_loss(test, sample))
 
     @override
-    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
         losses, values = sample.losses, sample.values
         leads = values[1:3] / values[0] - losses[1:3] / losses[0]
         stable, candidate = np.clip(0.5 + leads / _compute_negative_share(sample), 0, 1)
-        positives = format_count(round(losses[0]), "positive")
+        return [Figure("ROC AUC", stable, candidate, 1)]
+
+    @override
+    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+        _, stable, candidate, *_ = self.list_figures(test, sample)[0]
+        positives = format_count(round(sample.losses[0]), "positive")
         return f"ROC AUC: candidate about {candidate:.3f} vs stable {stable:.3f} on {positives}"
 
 

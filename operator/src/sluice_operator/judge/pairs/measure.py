@@ -77,6 +77,17 @@ class Proof(NamedTuple):
     """Applies only while the gate has no verdict."""
 
 
+class Figure(NamedTuple):
+    """One quantity of both models, for display."""
+
+    name: str
+    stable: float
+    candidate: float
+    sign: int = 0
+    """1 if a higher value is better, -1 if a lower one is, and 0 if neither."""
+    is_share: bool = False
+
+
 class Measure(ABC):
     """Defines a metric: the loss of one row, and how the sums of losses are judged and shown."""
 
@@ -158,6 +169,11 @@ class Measure(ABC):
         sums = Evidence(worth=split_moments(moments), products=float(moments[5]))
         effective = sample.effective.losses[None]
         return find_effect(test, sums, lambda gain: float(self.bet(test, effective, gain)[0]))
+
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
+        """Return what the models are compared on. A sample has labels if the measure needs them."""
+        stable, candidate = sample.losses[1:3] / sample.losses[0]
+        return [Figure(describe_metric(test.kind), stable, candidate, -1)]
 
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         """Give both models' figures for a sample with labels."""

@@ -15,7 +15,7 @@ from sluice_operator.judge.formatting import format_ratio
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.pair_evidence import MAX_GROUPS, Concern
 from sluice_operator.judge.pairs.losses import Accuracy
-from sluice_operator.judge.pairs.measure import Proof, Sample
+from sluice_operator.judge.pairs.measure import Figure, Proof, Sample
 from sluice_operator.judge.pairs.rows import PairRows, Values
 from sluice_operator.judge.pairs.wealth import (
     bet_on_errors,
@@ -112,16 +112,26 @@ class Detection(Accuracy):
         )
 
     @override
-    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
         count, hits = sample.losses[0], _count_hits(sample.losses)
         flagged = _count_hits(sample.values) / sample.values[0]
         precision = np.minimum(hits / np.maximum(flagged * sample.rows, 1.0), 1.0)
+        return [
+            Figure("recall", hits[0] / count, hits[1] / count, 1, is_share=True),
+            Figure("precision", precision[0], precision[1], 1, is_share=True),
+            Figure("flagged rows", flagged[0], flagged[1], is_share=True),
+        ]
+
+    @override
+    def describe(self, test: GateHypotheses, sample: Sample) -> str:
+        recall, precision, _ = self.list_figures(test, sample)
         cut = ", with stable's threshold moved to match" if sample.matches_flags else ""
         return (
-            f"recall: candidate {hits[1] / count:.1%} vs stable {hits[0] / count:.1%} on"
-            f" {format_count(round(count), 'positive')}, ratio"
-            f" {format_ratio(self.find_effect(test, sample))}; precision about {precision[1]:.1%}"
-            f" vs {precision[0]:.1%}; {self.describe_values(sample)}{cut}"
+            f"recall: candidate {recall.candidate:.1%} vs stable {recall.stable:.1%} on"
+            f" {format_count(round(sample.losses[0]), 'positive')}, ratio"
+            f" {format_ratio(self.find_effect(test, sample))}; precision about"
+            f" {precision.candidate:.1%} vs {precision.stable:.1%};"
+            f" {self.describe_values(sample)}{cut}"
         )
 
     @override
@@ -189,6 +199,17 @@ class ClassRecall(Accuracy):
             return Effect()
         stable, candidate = _count_hits(self._find_weakest(test, sample)[1]).tolist()
         return Effect(est=candidate / stable if stable else None)
+
+    @override
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
+        recalls = {
+            name: _count_hits(one) / one[0] for name, one in sample.classes.items() if one[0]
+        }
+        figures = (
+            Figure(f"recall of class {to_one_line(name)}", stable, candidate, 1, is_share=True)
+            for name, (stable, candidate) in recalls.items()
+        )
+        return sorted(figures, key=lambda one: one.candidate - one.stable)
 
     @override
     def describe(self, test: GateHypotheses, sample: Sample) -> str:

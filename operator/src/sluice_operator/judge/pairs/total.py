@@ -11,7 +11,7 @@ from sluice_operator.judge.error_gain import Gain
 from sluice_operator.judge.evidence import Effect
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.pair_evidence import Concern
-from sluice_operator.judge.pairs.measure import Measure, Proof, Sample
+from sluice_operator.judge.pairs.measure import Figure, Measure, Proof, Sample
 from sluice_operator.judge.pairs.rows import PairRows, Values
 from sluice_operator.judge.pairs.wealth import bet_on_mean
 
@@ -66,6 +66,10 @@ class PredictedTotal(Measure):
     def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
         stable, candidate = _compute_means(sample)
         return Effect(est=candidate / stable - 1.0 if stable else None)
+
+    @override
+    def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
+        return [Figure("mean prediction", *_compute_means(sample))]
 
     @override
     def describe(self, test: GateHypotheses, sample: Sample) -> str:

@@ -1,5 +1,6 @@
 """The approval screen, and the form that records a decision."""
 
+from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from typing import Final, Literal
@@ -58,6 +59,7 @@ def show_approval(
         comparison=comparison,
         name_condition=name_condition,
         find_denial=find_denial,
+        main=next((one for one in sheet.due_choices if not find_denial(one)), None),
         locate=partial(_locate_form, sheet),
     )
 
@@ -104,6 +106,17 @@ def decide(
         command=target.format_command(*choice.list_words(sheet.request)),
         name_condition=name_condition,
     )
+
+
+def locate_sign_off(visit: Visit, namespace: str, name: str) -> str:
+    """Return the tester's form, or else the approval screen, which shows what prevents it."""
+    choice = Choice("Approve", "tester")
+    with suppress(RefusalError, *KNOWN_ERRORS):
+        sheet = Sheet(_require_view(visit, namespace, name), name, stable=False)
+        denial = visit.access.find_first_denial(choice.rights, namespace, name)
+        if choice in sheet.due_choices and not denial:
+            return _locate_form(sheet, choice)
+    return build_link("deployments", namespace, name, "approval")
 
 
 def _require_view(visit: Visit, namespace: str, name: str) -> Target:

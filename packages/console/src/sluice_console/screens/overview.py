@@ -53,6 +53,9 @@ def show_overview(
         rows=select_page(rows, page, ROWS_PER_PAGE),
         findings=select_page(findings, needs, FINDINGS_PER_PAGE),
         topics=Counter(one.topic for one in overview.findings),
+        harmed={
+            (one.namespace, one.deployment) for one in overview.findings if one.topic.tone == "bad"
+        },
         query=query,
         vary=partial(build_link, **query, **pages),
         locate=_locate,

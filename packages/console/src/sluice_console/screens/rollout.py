@@ -25,6 +25,7 @@ from sluice_ui.formats import to_datetime
 
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import build_link
+from sluice_console.screens.approval import locate_sign_off
 from sluice_console.visit import CurrentVisit, Tone, Visit
 
 router = APIRouter(prefix="/deployments/{namespace}/{name}")
@@ -41,6 +42,7 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
         name=name,
         target=target,
         page=page,
+        sign_off=locate_sign_off(visit, namespace, name) if page.advice.link == "sign-off" else "",
         denial=visit.access.summarize_denials(
             (COMMANDS[one.key].rights for one in page.offers), namespace, name
         ),

@@ -12,9 +12,12 @@ from sluice_components.evaluation_report import Z95, Comparison, Slice, wilson_i
 from sluice_components.project.metrics import Metric, RegressionMetric, ServingMetric
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.governance.evidence import METRICS, read_package_files
+from sluice_core.model_name import format_model
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
 from sluice_package.layout import LINEAGE
+
+from sluice.services.approvals.results import HOLDOUT, ApprovalRequest
 
 _SHOWN_SETTINGS: Final = ("target", "features", "estimator", "split", "seed")
 """The sections of a project whose values are shown. Of the others, only a change is reported."""
@@ -30,6 +33,10 @@ _SIGNS: Final[dict[str, int]] = {
     **dict.fromkeys((Metric.BRIER, Metric.LOG_LOSS, *ServingMetric), -1),
 }
 """1 for the metrics of which a higher value is better, and -1 if a lower one is."""
+MIN_CHANGE: Final = 0.01
+"""A change matters from this share of the value, or of a score's distance from 1 if less."""
+MIN_SCORE_CHANGE: Final = 1e-4
+"""A score, whose best value is 1, must also change by this much."""
 
 
 class Estimate(NamedTuple):
@@ -52,8 +59,19 @@ class Pair(NamedTuple):
 
     @property
     def gain(self) -> float:
-        """The change, with the sign chosen so that higher is better. 0 if it is unknown."""
-        return self.sign * (self.change or 0)
+        """The change, signed so that higher is better. 0 if it is unknown or negligible."""
+        return 0 if self.is_negligible else self.sign * (self.change or 0)
+
+    @property
+    def is_negligible(self) -> bool:
+        """Whether both values are known, and too close to matter for a decision."""
+        if not (self.model and self.stable):
+            return False
+        old = self.stable.value
+        least = MIN_CHANGE * abs(old)
+        if self.sign > 0:
+            least = max(min(least, MIN_CHANGE * (1 - old)), MIN_SCORE_CHANGE)
+        return abs(self.model.value - old) <= least
 
     @property
     def change(self) -> float | None:
@@ -148,6 +166,27 @@ def compare_metrics(model: Evaluation, stable: Evaluation) -> list[Pair]:
     """Return each metric that one of the packages has."""
     pairs = _pair(model.metrics, stable.metrics)
     return [one._replace(sign=_SIGNS.get(one.name, 0)) for one in pairs]
+
+
+def describe_differences(request: ApprovalRequest) -> str:
+    """Name the metrics that differ from stable's enough to matter, or "" if none is comparable."""
+    if request.stable is None:
+        return ""
+    new, old = (
+        Evaluation(metrics={name: Estimate(value) for name, value in one.metrics.items()})
+        for one in (request.model, request.stable)
+    )
+    pairs = [one for one in compare_metrics(new, old) if one.sign and one.change is not None]
+    found = [
+        f"{word} on {', '.join(names)}"
+        for word, sign in (("worse", -1), ("better", 1))
+        if (names := [one.name for one in pairs if sign * one.gain > 0])
+    ]
+    model, stable = format_model(request.model.uri), format_model(request.stable.uri)
+    result = ", and ".join(found) or "about the same"
+    if request.model.facts.get(HOLDOUT) != request.stable.facts.get(HOLDOUT):
+        result += ", but on a different hold-out set"
+    return f"Compared with {stable}, {model} scores {result}." if pairs else ""
 
 
 def compare_slices(model: Mapping[str, Slice], stable: Mapping[str, Slice]) -> list[SliceTable]:

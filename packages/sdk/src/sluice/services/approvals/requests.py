@@ -40,6 +40,7 @@ from sluice_operator.rollout.objective import choose_objective
 from sluice.services.approvals.attach import fetch_attestations, submit
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
+from sluice.services.approvals.verdicts import list_verdicts
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import list_policies
 from sluice.services.installation.target import Target, format_hint
@@ -313,6 +314,7 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         purpose=stated.get("purpose", ""),
         model=build_evidence(model, place.attestations, place.keys),
         is_stable=serving == model,
+        verdicts=tuple(list_verdicts(body["status"], model)),
         stable=stable,
         policy_digest=subject.policy_digest,
         rollout_policy=_describe_policy(place, body, subject, serving or model),

@@ -51,6 +51,28 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutVerdict:
+    """What one rollout attempt has shown about a model.
+
+    Attributes:
+        attempt: The number of the attempt.
+        outcome: How it ended, such as `RolledBack`. Also `InProgress` for an attempt with proven
+            harm, and `Overturned` if late labels contradict a promotion.
+        is_harm: Whether live traffic proved the model harmful.
+        summary: The result in plain words.
+        cause: The controller's reason, with its statistics.
+        ended_at: When the attempt ended. None for `InProgress` and `Overturned`.
+    """
+
+    attempt: int
+    outcome: str
+    is_harm: bool
+    summary: str
+    cause: str = field(repr=False)
+    ended_at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ModelEvidence:
     """What is known about one model package. Every value was verified against its digest.
 
@@ -86,6 +108,7 @@ class ApprovalRequest:
         policy_digest: The digest of the rollout policy.
         rollout_policy: The steps, gates and settings that have this digest, as text by title.
         conditions: Every condition, as the operator has assessed it.
+        verdicts: The results of the model's rollouts in this deployment, oldest first.
         override: The emergency override that waives the unmet conditions, if there is one.
         decisions: The earlier decisions about the model, oldest first.
     """
@@ -102,6 +125,7 @@ class ApprovalRequest:
     policy_digest: str = field(repr=False)
     rollout_policy: Mapping[str, str] = field(repr=False)
     conditions: tuple[Condition, ...] = field(repr=False)
+    verdicts: tuple[RolloutVerdict, ...] = field(default=(), repr=False)
     override: Decision | None = field(repr=False)
     decisions: tuple[Decision, ...] = field(repr=False)
 
@@ -115,11 +139,21 @@ class ApprovalRequest:
         """The conditions that are not met, including those that an override waives."""
         return tuple(one for one in self.conditions if not one.met)
 
+    @property
+    def harm(self) -> RolloutVerdict | None:
+        """The latest proof that the model is harmful, unless it was promoted afterwards."""
+        decisive = [one for one in self.verdicts if one.is_harm or one.outcome == "Promoted"]
+        return decisive[-1] if decisive and decisive[-1].is_harm else None
+
     def summarize(self) -> dict[str, str]:
         """Return what the decision is about, as text by title."""
         override = self.override
         fields = {
             "model": self.model.uri + (" (stable)" if self.is_stable else ""),
+            **{
+                f"attempt {one.attempt}": "PROVEN HARMFUL. " * one.is_harm + one.summary
+                for one in self.verdicts
+            },
             "digest": self.digest or "none",
             "policy digest": self.policy_digest,
             "governance": self.policy and f"policy {self.policy}, class {self.risk_class}",

@@ -13,6 +13,7 @@ from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
 from sluice_core.governance.approvals import NO_REJECTION, REFUSALS
 from sluice_core.model_name import format_model
+from sluice_core.phase import Phase
 from sluice_core.text import format_count
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION, MODEL_DEPLOYMENT
@@ -209,6 +210,20 @@ class Sheet:
             return [*found, Choice("Revoke", "")]
         return [*found, Choice("Override", "")] if request.policy and request.unmet else found
 
+    @property
+    def due_choices(self) -> list[Choice]:
+        """The decisions that the state calls for. A harmful model calls for a rejection."""
+        unmet = {one.name for one in self.request.unmet}
+        if NO_REJECTION in unmet:
+            return []
+        if self.request.harm:  # a rejection does not take a stable model out of traffic
+            rejections = [one for one in self.choices if one.decision == "Reject"]
+            return [] if self.request.is_stable else rejections
+        if "QualityGate" in unmet:  # adding the gate would void the approval
+            return []
+        approvals = (one for one in self.choices if one.decision == "Approve")
+        return [one for one in approvals if f"{one.role.title()}Approval" in unmet]
+
     def _list_roles(self) -> list[ApprovalRole]:
         request = self.request
         if not request.policy:
@@ -226,8 +241,14 @@ class Sheet:
         request, title = self.request, self.title
         if not self.is_current or (request.policy and not self.is_assessed):
             return "unknown", f"The controller has not assessed {title} yet."
-        if request.unmet:
-            return self._conclude_unmet()
+        if harm := request.harm:
+            return "bad", f"{title} was proven harmful in attempt {harm.attempt}."
+        return self._conclude_unmet() if request.unmet else self._conclude_met()
+
+    def _conclude_met(self) -> tuple[str, str]:
+        request, title = self.request, self.title
+        if self._status.get("phase") == Phase.ROLLED_BACK and not request.is_stable:
+            return "warn", f"{title} was rolled back. An approval does not start it again."
         if self.manual_step:
             return "warn", f"{title} waits for a manual approval to continue its rollout."
         if not request.policy:

@@ -31,6 +31,7 @@ from sluice.services.monitor.objects import (
     parse_object,
     suggest_names,
 )
+from sluice.services.monitor.summary import describe_client_harm
 from sluice.services.monitor.view import is_down
 from sluice.services.monitor.wording import (
     format_time,
@@ -102,7 +103,9 @@ def search_incidents(access: Access, namespace: str, deployment: str, state: str
         if deployment in {"", one.spec.deployment}
         and state in {"", "open" if _is_open(one) else "closed"}
     ]
-    rows.sort(key=lambda row: _rank(row[1]), reverse=True)
+    rows.sort(
+        key=lambda row: (bool(describe_client_harm(row[1].status)), _rank(row[1])), reverse=True
+    )
     return IncidentList(rows=rows, problems=problems, start_command=command)
 
 

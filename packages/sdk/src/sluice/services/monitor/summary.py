@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from sluice_core.api.incident import IncidentState, IncidentStatus
 from sluice_core.api.modelmonitor import ColumnStatus, Signal
 
 from sluice.services.monitor.wording import ALARM, INFO, OK, SUSPECTED, Row, name_state
@@ -31,11 +32,19 @@ _ALARMS: Final[dict[str, str]] = {
     Signal.KPI_DECLINE: "A business metric has declined.",
     Signal.FEATURE_SKEW: "Served features differ from those in training.",
     Signal.REFUSED_ROWS: "The model is rejecting invalid rows.",
-    Signal.LABEL_SHIFT: "The distribution of labels has changed.",
+    Signal.LABEL_SHIFT: "The labels differ from what the predictions imply.",
     Signal.ANSWER_DRIFT: "Predictions have drifted.",
     Signal.SILENCE: "Requests have stopped arriving.",
     Signal.STALE: "The model is older than its maximum age.",
 }
+_HARMS: Final = (
+    Signal.DECAY,
+    Signal.OVERTURNED,
+    Signal.KPI_DECLINE,
+    Signal.REFUSED_ROWS,
+    Signal.FEATURE_SKEW,
+)
+"""The signals that show that clients get worse predictions, or none."""
 _EFFECTS: Final = {
     ALARM: ", and predictions have become worse.",
     SUSPECTED: ", and predictions may have become worse.",
@@ -88,6 +97,15 @@ def conclude_batch(signals: Sequence[Row], inputs: Sequence[ColumnStatus]) -> Co
     return Conclusion("unknown", "The drift of this batch could not be assessed.")
 
 
+def describe_client_harm(status: IncidentStatus) -> str:
+    """Return how an incident harms clients now, or "". An acknowledgement does not end harm."""
+    if status.state is IncidentState.CLOSED or status.severity == INFO or status.quiet_since:
+        return ""
+    latest = {one.reason.removesuffix("Ended"): one.reason for one in status.timeline}
+    active = (one for one in _HARMS if one in status.signals and latest.get(one, one) == one)
+    return next((_ALARMS[one] for one in active), "")
+
+
 def list_gaps(inputs: Sequence[ColumnStatus]) -> list[Row]:
     """Return the columns with more missing values or new categories than expected."""
     return [
@@ -107,7 +125,9 @@ def _describe_alarms(states: dict[str, str], inputs: Sequence[ColumnStatus]) -> 
         return " ".join(_ALARMS[name] for name in alarms[:2]) or "The monitor has raised an alarm."
     unknown = ". The effect on prediction quality is not known."
     effect = _EFFECTS.get(states.get(Signal.DECAY, ""), unknown)
-    others = [_ALARMS[one] for one in alarms if one not in {Signal.DECAY, Signal.ANSWER_DRIFT}]
+    implied = {Signal.DECAY, Signal.ANSWER_DRIFT}
+    implied |= {Signal.LABEL_SHIFT} if Signal.DECAY in alarms else set()
+    others = [_ALARMS[one] for one in alarms if one not in implied]
     return " ".join([drifted + effect, *others[:1]])
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from sluice_core.api.approval import ApprovalRole
 from sluice_core.api.incident import Incident, IncidentState
-from sluice_core.api.metric import GateRole, Metric
+from sluice_core.api.metric import GateRole
 from sluice_core.api.status import StableState
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION
@@ -16,24 +16,33 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
-from sluice_operator.rollout.status import PauseReason
 
+from sluice.services.monitor.summary import describe_client_harm
+from sluice.services.rollouts.endings import describe_exposure, describe_reason
+from sluice.services.rollouts.gate_line import describe_gate
+from sluice.services.rollouts.phrases import PAUSES
 from sluice.services.rollouts.status import is_up_to_date
 from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired
 
 
 class Topic(IntEnum):
-    """Why a person is needed. The most urgent comes first."""
+    """Why a person is needed, ordered by the harm to clients now."""
 
     OUTAGE = 1
     DEGRADED = 2
-    ROLLBACK = 3
-    INCIDENT = 4
-    APPROVAL = 5
-    PAUSED = 6
-    STALLED = 7
-    NO_DATA = 8
-    WARNING = 9
+    INCIDENT = 3
+    CAPACITY = 4
+    NO_DATA = 5
+    STALLED = 6
+    PAUSED = 7
+    APPROVAL = 8
+    ROLLBACK = 9
+    WARNING = 10
+
+    @property
+    def tone(self) -> str:
+        """`bad` only if clients are harmed now, and `plain` if nothing waits for a person."""
+        return "bad" if self <= Topic.DEGRADED else "warn" if self < Topic.ROLLBACK else "plain"
 
     @property
     def label(self) -> str:
@@ -58,53 +67,16 @@ class Finding:
     """Distinguishes the findings of one deployment and topic. For an incident, it is its name."""
 
 
-_PAUSES: Final = {
-    PauseReason.MANUAL: "was paused by a user",
-    PauseReason.STEP: "has reached a pause step, and waits until you resume it",
-    PauseReason.INCONCLUSIVE: "is paused, because its gates reached no verdict in time",
-    PauseReason.UNPROVEN: "is paused, because it is not proven safe for more traffic",
-    PauseReason.UNAPPROVED: "is paused, because it was not approved in time",
-    PauseReason.NO_METRICS: "is paused, because a gate receives no data",
-    PauseReason.TRAFFIC_DRIFT: "is paused, because the router does not split traffic as desired",
-    PauseReason.SHARED_OUTAGE: "is paused, because both models failed at once",
-    PauseReason.STABLE_AWAY: "is paused, because the stable model is unavailable",
-    PauseReason.INCOMPATIBLE: "is paused, because its inputs or outputs would break clients",
-    PauseReason.TRADE_OFF: "is paused, until you accept its trade-off or abort the rollout",
-    PauseReason.OVERTURNED: "is paused, because later labels contradict a Safe verdict",
-}
-_CAUSES: Final = {
-    "UserAction": " by a user",
-    "CandidateFailed": ", because it failed to start",
-    "RejectsRequests": ", because it rejected requests",
-    "MetricsTimeout": ", because a gate received no data",
-    "Inconclusive": ", because its gates reached no verdict in time",
-    "Unapproved": ", because it was not approved in time",
-    "NotReadyWithTraffic": ", because it became unavailable",
-    "NotReadyAfterRestart": ", because it became unavailable",
-}
-_HARMS: Final[dict[str, str]] = {
-    Metric.ERROR_RATE: "it failed too many requests",
-    Metric.LATENCY_EXCEEDANCE: "it was too slow",
-    Metric.ACCURACY: "it was less accurate",
-    Metric.MEAN_ABSOLUTE_ERROR: "its prediction errors were larger",
-    Metric.MEAN_SQUARED_ERROR: "its prediction errors were larger",
-    Metric.DETECTION: "its recall or precision was lower",
-    Metric.COST: "its errors cost more",
-    Metric.CLASS_RECALL: "it missed more rows of a class",
-    Metric.BRIER_SCORE: "its probabilities were less accurate",
-    Metric.LOG_LOSS: "its probabilities were less accurate",
-    Metric.RANKING: "its ROC AUC was lower",
-    Metric.BUSINESS_KPI: "it harmed a business metric",
-    Metric.REJECTION_RATE: "it rejected too many requests",
-    Metric.PREDICTION_SHIFT: "its predictions differed too much",
-    Metric.FEATURE_SKEW: "its features differed from those in training",
-}
 _WARNINGS: Final = {
-    (STREAM_LAGGING, "True"): "The stream is not scored in time.",
-    ("AccessEnforced", "False"): "Authentication and rate limits are not enforced as specified.",
-    ("NotificationsDelivered", "False"): "Notifications are not delivered.",
+    (STREAM_LAGGING, "True"): (Topic.DEGRADED, "The stream is not scored in time."),
+    ("ScalingLimited", "True"): (Topic.CAPACITY, "The model servers cannot scale up."),
+    ("AccessEnforced", "False"): (
+        Topic.WARNING,
+        "Authentication and rate limits are not enforced as specified.",
+    ),
+    ("NotificationsDelivered", "False"): (Topic.WARNING, "Notifications are not delivered."),
 }
-"""The sentence for each type and status of a condition."""
+"""The topic and sentence for each type and status of a condition."""
 _WAITS: Final = {
     "WaitingForApproval": (Topic.APPROVAL, "waits for a manual approval to continue", "rollout"),
     "WaitingForSignOff": (Topic.APPROVAL, "waits for a tester's sign-off", "approval"),
@@ -131,12 +103,17 @@ def describe_incident(incident: Incident, namespace: str) -> Finding:
     status = incident.status
     is_taken = status.state is IncidentState.ACKNOWLEDGED
     state = "is acknowledged, but not resolved" if is_taken else "is open"
+    topic = Topic.WARNING if is_taken or status.severity == "info" else Topic.INCIDENT
+    sentence, detail = f"Incident {incident.metadata.name} {state}.", status.summary
+    if harm := describe_client_harm(status):
+        topic, detail = Topic.DEGRADED, f"{detail.rstrip('.')}. {sentence}"
+        sentence = f"Clients{status.model and f' of {status.model}'} are affected now. {harm}"
     return Finding(
-        topic=Topic.WARNING if is_taken or status.severity == "info" else Topic.INCIDENT,
+        topic=topic,
         namespace=namespace,
         deployment=incident.spec.deployment,
-        sentence=f"Incident {incident.metadata.name} {state}.",
-        detail=status.summary,
+        sentence=sentence,
+        detail=detail,
         since=status.opened_at,
         screen="incident",
         key=incident.metadata.name,
@@ -158,7 +135,7 @@ class Inspection:
         if is_running:
             yield from self._check_serving()
             yield from self._check_progress()
-            yield from self._check_conditions()
+            yield from self.check_conditions()
         if self._status and is_up_to_date(self._body):
             yield from self._check_rollback()
             yield from self._check_follow_up()
@@ -218,13 +195,15 @@ class Inspection:
                 ending = {"cause": status["message"]}
         else:
             return
-        cause = _CAUSES.get(ending.get("code", ""), "")
-        if ending.get("code") == "GateHarm":
-            gate = ending["cause"].partition(":")[0].removeprefix("Gate ")
-            metric = {one["name"]: one["metric"] for one in status.get("gates", ())}.get(gate, "")
-            cause = ", because " + _HARMS.get(metric, f"the gate `{gate}` proved harm")
+        reason = describe_reason(ending, status)
+        detail = "" if ending.get("code") == "GateHarm" else ending["cause"]
+        detail = f"{describe_exposure({} if retreat else ending)} {detail}".strip()
+        has_traffic = retreat and status["traffic"].get("observedWeight") != 0
+        topic = (
+            Topic.DEGRADED if has_traffic and status["traffic"]["peakWeight"] else Topic.ROLLBACK
+        )
         since = ending.get("endedAt") or status.get("since")
-        yield self._find(Topic.ROLLBACK, f"{lead}{cause}.", ending["cause"], since)
+        yield replace(self._find(topic, f"{lead}{reason}.", detail, since), key="rollback")
 
     def _check_follow_up(self) -> Iterator[Finding]:
         if finding := (self._status.get("followUp") or {}).get("overturned"):
@@ -262,7 +241,7 @@ class Inspection:
     def _check_waits(self) -> Iterator[Finding]:
         status, subject = self._status, self._candidate or self._stable
         if pause := status.get("pause"):
-            sentence = f"{subject} {_PAUSES.get(pause['reason'], 'is paused')}."
+            sentence = f"{subject} {PAUSES.get(pause['reason'], 'is paused')}."
             yield self._find(Topic.PAUSED, sentence, pause["message"], pause.get("since"))
         elif status.get("code") in _WAITS:
             topic, predicate, screen = _WAITS[status["code"]]
@@ -297,19 +276,26 @@ class Inspection:
             yield self._report(Topic.NO_DATA, f"A gate of {subject} receives no data.", blind)
             return
         since = (status.get("step") or {}).get("since")
+        gates = [one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE]
+        lines = (describe_gate(one, status) for one in gates if "wait" in one)
+        if stuck := next((one for one in lines if one.remedy), None):
+            sentence = f"The gate `{stuck.name}` cannot judge {subject}: {stuck.text}."
+            detail = f"To get a verdict, {stuck.remedy}."
+            yield self._find(Topic.NO_DATA, sentence, detail, since)
+            return
         if status.get("code") != "WaitingForGates" or not _is_long_ago(since):
             return
-        gates = (one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE)
         empty = (one for one in gates if one["verdict"] != Verdict.SAFE and not one["samples"])
         if names := [f"`{one['name']}`" for one in empty if one["name"] in status["message"]]:
             sentence = f"{subject} waits for data: {', '.join(names)} counted nothing so far."
             detail = "Gates need traffic, and a quality gate also needs labels."
             yield self._find(Topic.NO_DATA, sentence, detail, since)
 
-    def _check_conditions(self) -> Iterator[Finding]:
-        for (kind, status), sentence in _WARNINGS.items():
+    def check_conditions(self) -> Iterator[Finding]:
+        """Yield the findings that do not depend on a rollout."""
+        for (kind, status), (topic, sentence) in _WARNINGS.items():
             if (one := self._get_condition(kind, status)) and one["reason"] != "NoStableRevision":
-                yield replace(self._report(Topic.WARNING, sentence, one), key=kind)
+                yield replace(self._report(topic, sentence, one), key=kind)
 
 
 def _is_long_ago(moment: str | None) -> bool:

@@ -1,7 +1,7 @@
 """The sentence at the top of a rollout: what is serving, and what the rollout is waiting for."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from sluice_base.masking import hide_passwords
@@ -10,12 +10,13 @@ from sluice_core.phase import DEGRADED, Phase
 from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.message import get_code
-from sluice_operator.rollout.status import PauseReason, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 from sluice_ui.formats import capitalize
 
 from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
+from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
 from sluice.services.rollouts.view import RolloutView, describe_overturned, name_models
 
@@ -30,11 +31,8 @@ class Headline:
     tone: str
     title: str
     details: Sequence[str] = ()
-
-    @property
-    def has_statistics(self) -> bool:
-        """Whether the last detail only gives the statistics behind a rollback."""
-        return self.tone == "bad" and len(self.details) > 1
+    statistics: str = ""
+    """The controller's own message, if the details restate it in plain words."""
 
 
 def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headline:
@@ -51,24 +49,26 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
         if finding := add_model_names(record.overturned, record.models):
             return Headline("warn", f"{model} was promoted {replaced}.", [finding])
         return Headline("good", f"{model} was promoted {replaced}.", details)
-    cause = _explain_cause(add_model_names(record.ending["cause"], record.models), tiles)
-    tone = "bad" if outcome in FAILURES else "plain"
-    return Headline(tone, f"{model} {ENDINGS.get(outcome, 'ended')}.", cause)
+    cause, statistics = _explain_cause(
+        add_model_names(record.ending["cause"], record.models), tiles
+    )
+    title = f"{model} {ENDINGS.get(outcome, 'ended')}."
+    if outcome not in FAILURES:
+        return Headline("plain", title, [cause], statistics)
+    return Headline("bad", title, [cause, describe_exposure(record.ending)], statistics)
 
 
-def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> list[str]:
-    """Return the cause of a rollback. For a gate, the plain finding precedes the statistics."""
-    found = [
-        f"Gate “{one.status['name']}” proved harm. {one.sentence}"
-        for one in tiles
-        if one.is_deciding and cause.startswith(f"Gate {one.status['name']}:")
-    ]
-    return [*found, hide_passwords(cause)]
+def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> tuple[str, str]:
+    """Return the cause of a rollback in plain words, and a gate's statistics if there are any."""
+    for one in tiles:
+        if one.is_deciding and cause.startswith(f"Gate {one.line.name}:"):
+            return f"Gate “{one.line.name}” proved harm. {one.sentence}", hide_passwords(cause)
+    return hide_passwords(cause), ""
 
 
-def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile], command: str) -> Headline:
-    """Describe a deployment while Sluice is stopped. `command` starts it."""
-    details = [f"To start it, run `{command}`. The rest of this page shows the last saved status."]
+def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headline:
+    """Describe a deployment while Sluice is stopped."""
+    details = ["The rest of this page shows the last saved status."]
     if record.ending.get("outcome") in FAILURES:
         ending = describe_ending(record, tiles)
         details.insert(0, " ".join((ending.title, *ending.details[:1])))
@@ -115,6 +115,9 @@ def _describe_trial(
         tone, title = "warn", f"The rollout of {model} is paused."
     elif get_code(status.message) == "WaitingForApproval":
         tone, title = "warn", f"{model} is waiting for approval at step {status.step + 1}."
+    elif get_code(status.message) == "WaitingForSignOff":
+        tone, title = "warn", f"{model} is waiting for a tester's sign-off."
+        message = message.partition("Sign off with")[0].strip()  # the page has a button
     elif status.going_back:
         title = f"Going back to {model}."
     elif status.phase is Phase.PREPARING:
@@ -124,12 +127,16 @@ def _describe_trial(
             f"{model} is being {'promoted' if status.phase is Phase.PROMOTING else 'rolled out'}."
         )
     tone = "warn" if view["error"] or status.blind_since else tone
-    goals = [
-        f"Gate “{one.status['name']}” must prove that the candidate {one.goal}."
-        for one in tiles
-        if one.is_awaited and one.goal and get_code(status.message) == "WaitingForGates"
+    is_held = status.pause is not None and status.pause.reason in CONCERN_PAUSES
+    is_waiting = get_code(status.message) == "WaitingForGates"
+    lines = [
+        one.line for one in tiles if (one.concern if is_held else is_waiting and one.is_awaited)
     ]
-    return Headline(tone, f"{title} {_describe_traffic(view, status)}", [*goals, message])
+    tone = "warn" if any(one.remedy for one in lines) else tone
+    verb = "Gate" if is_held else "Waiting for gate"
+    details = [f"{verb} “{one.name}”: {one.text}." for one in lines]
+    title = f"{title} {_describe_traffic(view, status)}"
+    return Headline(tone, title, details or [message], message if details and is_held else "")
 
 
 def _describe_other(
@@ -138,8 +145,8 @@ def _describe_other(
     message, traffic = name_models(view, view["message"]), _describe_traffic(view, status)
     candidate = _name(view, status.candidate)
     if status.retreat is not None and status.phase is Phase.ROLLING_BACK:
-        cause = _explain_cause(name_models(view, status.retreat.cause), tiles)
-        return Headline("bad", f"{candidate} is being rolled back. {traffic}", cause)
+        cause, statistics = _explain_cause(name_models(view, status.retreat.cause), tiles)
+        return Headline("bad", f"{candidate} is being rolled back. {traffic}", [cause], statistics)
     if overturned := describe_overturned(view):
         title = f"Late labels contradict the promotion of {_name(view, status.stable)}."
         return Headline("bad", f"{title} {traffic}", [overturned])
@@ -147,11 +154,12 @@ def _describe_other(
     if was_removed and status.phase in {Phase.ROLLED_BACK, Phase.HEALTHY}:
         if status.phase is Phase.HEALTHY:
             return Headline("good", traffic, [" ".join((ending.title, *ending.details[:1]))])
-        return Headline("bad", f"{ending.title} {traffic}", ending.details)
+        tone = "warn" if status.history[-1].peak_weight else "plain"
+        return replace(ending, tone=tone, title=f"{ending.title} {traffic}")
     tone, title = {
         Phase.HEALTHY: ("good", f"{traffic} No rollout is in progress."),
         Phase.BAKING: ("active", f"{_name(view, status.stable)} was promoted. {traffic}"),
-        Phase.ROLLED_BACK: ("bad", f"The model in the spec was rolled back. {traffic}"),
+        Phase.ROLLED_BACK: ("warn", f"The model in the spec was rolled back. {traffic}"),
         Phase.INITIALIZING: ("active", f"The first model, {candidate}, is starting."),
         Phase.FAILED: ("bad", f"{candidate} failed to start. {traffic}"),
         Phase.TERMINATING: ("plain", "The deployment is being deleted."),

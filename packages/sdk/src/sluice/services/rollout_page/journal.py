@@ -21,7 +21,7 @@ from sluice_operator.controller.status import parse_time
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, entry_from_dict, replay_entries
 from sluice_operator.rollout.status import Status
 
-from sluice.services.rollout_page.series import GatePoint, Series, is_gap
+from sluice.services.rollout_page.series import GatePoint, Series, is_counting, is_gap
 
 REPLAY_BYTES: Final = 100_000
 """How much of a journal one request replays. Larger entries take longer to replay."""
@@ -45,6 +45,8 @@ class Outline:
     spec: Spec | None
     """The spec before the last poll. That poll may already have the spec of the next attempt."""
     has_polls: bool
+    waits: frozenset[float]
+    """The starts of the breaks, including the one after this page, in which no gate counted."""
 
 
 @lru_cache(maxsize=_CACHED_PAGES)
@@ -58,10 +60,12 @@ def read_outline(journal: str) -> Outline:
     lines, series = list(decompress(journal)), Series()
     snapshots = [index for index, line in enumerate(lines) if _SNAPSHOT in line]
     sampled = set(snapshots[:: len(snapshots) // MAX_SNAPSHOTS + 1])
+    before_breaks = [lines[-1]]
     for index in snapshots:
         if index and is_gap(_measure_poll(lines, index), _measure_poll(lines, index - 1)):
             series.gaps.append((_read_time(lines[index - 1]), _read_time(lines[index])))
             sampled.add(index)
+            before_breaks.append(lines[index - 1])
     for index in {*sampled, *_find_route_changes(lines)}:
         entry = _parse(lines[index])
         series.routes[entry.seen.now.timestamp()] = entry.seen.serving.routes
@@ -75,6 +79,9 @@ def read_outline(journal: str) -> Outline:
         until=_read_time(lines[-1]),
         poll_seconds=_measure_poll(lines, len(lines) - 1),
         has_polls=any(_POLL in line for line in lines),
+        waits=frozenset(
+            _read_time(one) for one in before_breaks if not is_counting(_parse(one).seen)
+        ),
         spec=next((one.spec for one in with_spec), None),
     )
 

@@ -2,15 +2,18 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
 from sluice_core.model_name import format_model
+from sluice_kube.errors import SluiceError
 from sluice_kube.resources import Object
 from sluice_operator.controller.model_names import add_model_names
+from sluice_operator.controller.monitor_states import MONITOR_OK
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.gates import find_awaited_gates
@@ -18,6 +21,9 @@ from sluice_operator.rollout.status import Status
 from sluice_ui.charts import Chart
 
 from sluice.services.installation.target import Target
+from sluice.services.monitor.incidents import read_incidents
+from sluice.services.overview.attention import Finding, Inspection, Topic, describe_incident
+from sluice.services.rollout_page.advice import Advice, choose_advice
 from sluice.services.rollout_page.charts import draw_traffic
 from sluice.services.rollout_page.headline import (
     FAILURES,
@@ -30,6 +36,7 @@ from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
+from sluice.services.rollouts.gate_line import describe_timeout
 from sluice.services.rollouts.status import STOPPED, build_current_view, open_rollouts
 from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
 
@@ -84,6 +91,10 @@ class RolloutPage:
 
     view: RolloutView
     headline: Headline
+    advice: Advice
+    alerts: Sequence[Finding]
+    """Open incidents and limits of the serving model, the most harmful first."""
+    timeout: str
     attempt: AttemptPage
     is_current: bool
     offers: Sequence[Offer]
@@ -140,9 +151,9 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     refine_record(record)
     is_current = record.number == status.attempt
     if is_current:
-        page = _build_current(body, status, record)
+        page = _build_current(body, status, record, is_stopped=view["phase"] == STOPPED)
         headline = (
-            describe_stopped(record, page.tiles, target.format_command("up"))
+            describe_stopped(record, page.tiles)
             if view["phase"] == STOPPED
             else describe_status(view, status, record, page.tiles)
         )
@@ -155,9 +166,16 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     ][::-1]
     was_rejected = bool(history) and history[0]["outcome"] in FAILURES
     is_later = was_rejected and is_current and history[0]["attempt"] != record.number
+    is_live = is_current and view["phase"] != STOPPED
+    alerts = _list_alerts(rollouts, body, view) if is_live else []
     return RolloutPage(
         view=view,
-        headline=headline,
+        headline=replace(headline, tone="plain")
+        if alerts and headline.tone == "good"
+        else headline,
+        advice=choose_advice(view, status, page.tiles, alerts) if is_current else Advice(),
+        alerts=alerts,
+        timeout=describe_timeout(body.get("status") or {}, datetime.now(UTC)) if is_live else "",
         attempt=page,
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
@@ -166,6 +184,18 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         history=history,
         last_rollback=history[0] if is_later else None,
     )
+
+
+def _list_alerts(rollouts: Rollouts, body: Object, view: RolloutView) -> list[Finding]:
+    found = [one for one in Inspection(body).check_conditions() if one.topic is Topic.CAPACITY]
+    if any(one["type"] == MONITOR_OK and not one["status"] for one in view.get("conditions", ())):
+        with suppress(SluiceError):  # rollout actions must work without access to incidents
+            found += [
+                describe_incident(one, rollouts.namespace)
+                for one in read_incidents(rollouts, view["name"])[0]
+                if one.status.state is not IncidentState.CLOSED
+            ]
+    return sorted((one for one in found if one.topic <= Topic.CAPACITY), key=lambda one: one.topic)
 
 
 def _list_revisions(view: RolloutView) -> list[RevisionRow]:
@@ -223,10 +253,17 @@ def _read_attempt(
     return record
 
 
-def _build_current(body: Object, status: Status, record: AttemptRecord) -> AttemptPage:
-    gates = (body.get("status") or {}).get("gates")
+def _build_current(
+    body: Object, status: Status, record: AttemptRecord, *, is_stopped: bool
+) -> AttemptPage:
+    saved = (body.get("status") or {}) | ({"phase": STOPPED} if is_stopped else {})
+    gates = saved.get("gates")
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
     shown = gates or list(list_final_gates(record))
-    is_in_step = status.phase.value in {"Shadowing", "Progressing"}
-    tiles = build_tiles(record, shown, awaited if is_in_step else (), status.accepted)
-    return _assemble(record, status, tiles)
+    is_in_step = status.phase.value in {"Shadowing", "Progressing"} and not is_stopped
+    tiles = build_tiles(record, shown, awaited if is_in_step else (), saved)
+    page = _assemble(record, status, tiles)
+    steps = [
+        replace(one, state="Interrupted") if one.state == "Running" else one for one in page.steps
+    ]
+    return replace(page, steps=steps) if is_stopped else page

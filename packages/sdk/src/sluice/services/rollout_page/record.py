@@ -30,7 +30,7 @@ from sluice.services.history.source import ReplayedAttempt
 from sluice.services.history.verify_record import find_mismatches
 from sluice.services.messages.error_messages import format_message
 from sluice.services.rollout_page.journal import add_details, read_outline, replay_moment
-from sluice.services.rollout_page.series import GatePoint, Series, is_gap
+from sluice.services.rollout_page.series import GatePoint, Series, is_counting, is_gap
 
 Plain = Mapping[str, Any]
 DETAILED_PAGES: Final = 2
@@ -198,7 +198,15 @@ def _add_gaps(record: AttemptRecord, journal_until: str | None) -> None:
         for (until, poll), since in zip(untils, [*(o.since for o in outlines), last], strict=True):
             if is_gap(since - until, poll):
                 gaps.append((until, since))
-    gaps[:] = sorted(gap for gap in gaps if gap[0] < end or active[-1].phase not in _IDLE)
+    waits = {at for one in outlines for at in one.waits}
+    decided = [one.at.timestamp() for one in active]
+    recorded_until = outlines[-1].until if outlines else start
+    lost = (
+        (since, until)
+        for since, until in gaps
+        if since not in waits or until > recorded_until or any(since < at < until for at in decided)
+    )
+    gaps[:] = sorted(gap for gap in lost if gap[0] < end or active[-1].phase not in _IDLE)
 
 
 def explain_moment(record: AttemptRecord, at: datetime) -> list[dict[str, Any]]:
@@ -274,6 +282,6 @@ def _find_replay_gaps(replay: Sequence[ReplayedDecision]) -> Iterator[tuple[floa
     for one, other in pairwise(replay):
         start, end = one.seen.now.timestamp(), other.seen.now.timestamp()
         is_restart = other.before is not one.decision.status
-        if other.resumed or (is_restart and is_gap(end - start, poll)):
+        if other.resumed or (is_restart and is_counting(one.seen) and is_gap(end - start, poll)):
             yield start, end
         poll = end - start

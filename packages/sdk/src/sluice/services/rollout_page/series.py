@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any, Final, Self
 
-from sluice_core.types import Arm, Routes
+from sluice_core.types import Arm, Observation, Routes
 from sluice_operator.judge.segment_findings import SegmentFinding, list_findings
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.rollout.replay import ReplayedDecision
@@ -118,3 +118,8 @@ class Series:
 def is_gap(seconds: float, poll_seconds: float) -> bool:
     """Return whether a break in the journal is longer than the usual time between two passes."""
     return seconds > max(MIN_GAP_SECONDS, MISSED_POLLS * poll_seconds)
+
+
+def is_counting(seen: Observation) -> bool:
+    """Return whether gates received data. If not, passes change nothing and are not recorded."""
+    return any(not window.error for window in seen.windows)

@@ -8,6 +8,8 @@ from typing import Final
 from sluice_core.api.metric import METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_operator.controller.status import gate_to_dict
+from sluice_operator.judge.pairs.findings import list_pair_figures
+from sluice_operator.judge.pairs.measure import Figure
 from sluice_operator.judge.segment_findings import format_limit
 from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
 from sluice_operator.rollout.gates import build_hypotheses
@@ -20,10 +22,13 @@ from sluice.services.history.outcome import describe_proven_harm
 from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
+from sluice.services.rollouts.gate_line import GateLine, describe_gate
 from sluice.services.rollouts.hypotheses import ANY_AMOUNT, describe_harm
 from sluice.services.rollouts.verdict_wording import describe_goal
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
+MAX_FIGURES: Final = 6
+"""Of many classes, those that lose the most recall are shown."""
 MAX_SEGMENT_TILES: Final = 6
 """Further segments of a gate are rows in a table."""
 
@@ -61,15 +66,16 @@ class GateTile:
 
     status: Plain
     """The gate as a ModelDeployment's status shows it."""
+    line: GateLine
     sentence: str = ""
-    goal: str = ""
-    """What Safe would prove, as the predicate of a sentence about the candidate."""
     note: str = ""
     """Explains an estimate that could be misread."""
     is_awaited: bool = False
     concern: str = ""
     """The label of a finding that pauses the rollout instead of rolling it back."""
     facts: Sequence[tuple[str, str]] = ()
+    figures: Sequence[Figure] = ()
+    """Both models' values, such as recall and precision."""
     bars: Sequence[EvidenceBar] = ()
     chart: Chart | None = None
     more_charts: Sequence[Chart] = ()
@@ -81,27 +87,35 @@ class GateTile:
         is_enforced = self.status.get("role") != GateRole.OBSERVE
         return self.status["verdict"] == "Harm" and is_enforced and not self.concern
 
+    @property
+    def is_notable(self) -> bool:
+        """Whether the gate explains the state of the rollout, or has a problem."""
+        has_warning = self.status.get("warningCode") or self.status.get("unjudgedColumns")
+        return bool(self.is_awaited or has_warning or self.line.tone in {"bad", "warn"})
+
 
 def build_tiles(
     record: AttemptRecord,
     gates: Sequence[Plain],
     awaited: Collection[str] = (),
-    accepted: Collection[str] = (),
+    status: Plain | None = None,
 ) -> list[GateTile]:
     """Return the tiles for gates in the format of a status, with the deciding ones first."""
     defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
     marks = charts.list_marks(record)
     tiles = [
-        _build_tile(record, defined[shown["name"]], shown, marks)
+        _build_tile(record, defined[shown["name"]], shown, marks, status)
         if shown["name"] in defined
-        else GateTile(status=shown, facts=_list_facts(shown, None))
+        else GateTile(
+            status=shown, line=describe_gate(shown, status), facts=_list_facts(shown, None)
+        )
         for shown in gates
     ]
     tiles = [
         replace(
             one,
             is_awaited=one.status["name"] in awaited and one.status["verdict"] != "Safe",
-            concern=describe_concern(one.status, accepted),
+            concern=describe_concern(one.status, (status or {}).get("accepted", ())),
         )
         for one in tiles
     ]
@@ -138,7 +152,9 @@ def list_final_gates(record: AttemptRecord) -> Iterator[Plain]:
             )
 
 
-def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rule]) -> GateTile:
+def _build_tile(
+    record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rule], status: Plain | None
+) -> GateTile:
     state = record.states.get(gate.name) or GateState(test=build_hypotheses(gate))
     if state.seen_at and not state.error:
         record.series.add_point(gate.name, state.seen_at.timestamp(), GatePoint.from_state(state))
@@ -148,9 +164,10 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
     segment = 1 / get_segment_alpha(state.test, state.evidence) if has_segments else None
     tile = GateTile(
         status=shown,
-        sentence=_describe_verdict(gate, state, shown["verdict"]),
-        goal=describe_goal(gate, state),
-        note=_explain_estimate(gate, shown),
+        line=describe_gate(shown, status),
+        sentence=_describe_verdict(gate, state, shown),
+        figures=list_pair_figures(state.test, state.evidence)[:MAX_FIGURES],
+        note=_explain_estimate(gate, state, shown),
         facts=_list_facts(shown, unit),
         segments=list(_build_segments(gate, shown, segment, points, marks)),
     )
@@ -182,7 +199,8 @@ def _build_tile(record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rul
     )
 
 
-def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
+def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
+    verdict = shown["verdict"]
     if verdict == "Harm":
         harm = describe_harm(gate)
         if state.evidence.verdict == verdict:
@@ -192,10 +210,16 @@ def _describe_verdict(gate: Gate, state: GateState, verdict: str) -> str:
         return f"The candidate {harm.replace(ANY_AMOUNT, '')}."
     if verdict == "Safe":
         return f"The candidate {describe_goal(gate, state)}."
+    if "wait" in shown:
+        return f"This step must prove that the candidate {describe_goal(gate, state)}."
     return f"It is not proven that the candidate {describe_goal(gate, state)}."
 
 
-def _explain_estimate(gate: Gate, shown: Plain) -> str:
+def _explain_estimate(gate: Gate, state: GateState, shown: Plain) -> str:
+    if state.evidence.paired and state.evidence.paired.tally.matches_flags:
+        return "Stable's threshold is moved here, so that both models flag as many rows."
+    if (wait := shown.get("wait")) and 0 < wait["samples"] < wait["minSamples"]:
+        return "Good bounds are not enough: the step also needs its minimum number of samples."
     is_by_bin = gate.metric is Metric.FEATURE_DRIFT or (
         gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE
     )
@@ -215,7 +239,9 @@ def _format_briefly(value: float, style: Callable[[float], str]) -> str:
 
 
 def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]:
-    facts = [("Samples", format_number(shown["samples"]))] if "samples" in shown else []
+    facts = (
+        [("Samples in all steps", format_number(shown["samples"]))] if "samples" in shown else []
+    )
     if not shown.get("samples", 1):
         return facts
     style = unit.format if unit else format_number

@@ -1,0 +1,99 @@
+"""Chooses the one action that the state of a deployment calls for."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from sluice_core.phase import Phase
+from sluice_operator.message import get_code
+from sluice_operator.rollout.status import PauseReason, Status
+
+from sluice.services.overview.attention import Finding, Topic
+from sluice.services.rollout_page.tiles import GateTile
+from sluice.services.rollouts.gate_line import needs_labels
+from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
+from sluice.services.rollouts.view import RolloutView
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Advice:
+    """What to do next. At most one of `offer`, `link` and `words` is set."""
+
+    text: str = ""
+    offer: str = ""
+    """The key of a rollout action."""
+    link: str = ""
+    """`approval`, `sign-off`, `incident` or `cause`."""
+    words: tuple[str, ...] = ()
+    """A `sluice` command."""
+
+
+_DIAGNOSE: Final = Advice(text="To find the cause, run:", words=("doctor",))
+_PAUSES: Final = {
+    PauseReason.TRADE_OFF: Advice(
+        text="Accept it if this change is intended. Otherwise, abort the rollout.", offer="accept"
+    ),
+    PauseReason.OVERTURNED: Advice(offer="abort"),
+    PauseReason.INCOMPATIBLE: Advice(offer="abort"),
+    PauseReason.UNAPPROVED: Advice(offer="promote"),
+    PauseReason.SHARED_OUTAGE: Advice(
+        text="The rollout resumes automatically. To find the cause of the outage, run:",
+        words=_DIAGNOSE.words,
+    ),
+    PauseReason.NO_METRICS: _DIAGNOSE,
+    PauseReason.TRAFFIC_DRIFT: _DIAGNOSE,
+    PauseReason.STABLE_AWAY: _DIAGNOSE,
+}
+_WAITS: Final = {
+    "WaitingForApproval": Advice(offer="promote"),
+    "WaitingForSignOff": Advice(text="Try the candidate, and then sign off.", link="sign-off"),
+    "PreviewUnavailable": _DIAGNOSE,
+    "Suspended": Advice(text="To continue, remove `spec.suspend` and apply the deployment."),
+}
+
+
+def choose_advice(
+    view: RolloutView, status: Status, tiles: Sequence[GateTile], alerts: Sequence[Finding]
+) -> Advice:
+    """Return the main action. Harm to clients comes before the progress of a rollout."""
+    if view["phase"] == STOPPED:
+        return Advice(text="To start it, run:", words=("up",))
+    if view["message"] == PENDING_MESSAGE:
+        return Advice(text="If this lasts, run:", words=_DIAGNOSE.words)
+    if view["outage"] or view["error"] or status.phase is Phase.FAILED:
+        return Advice() if status.phase is Phase.TERMINATING else _DIAGNOSE
+    if status.follow_up and status.follow_up.overturned and not status.on_trial:
+        return Advice(offer="undo")
+    if any(one.topic is Topic.DEGRADED for one in alerts):
+        return Advice(link="incident")
+    return _advise_on_rollout(status, tiles, is_calm=not alerts)
+
+
+def _advise_on_rollout(status: Status, tiles: Sequence[GateTile], *, is_calm: bool) -> Advice:
+    if status.waiting is not None:
+        return Advice(link="approval")
+    if status.phase is Phase.ROLLED_BACK:
+        text = "The rollback is complete. Fix the cause before you roll out again."
+        return Advice(text=text, link="cause")
+    if not status.on_trial:
+        return Advice()
+    remedy = next((one.line.remedy for one in tiles if one.line.remedy), "")
+    fix = remedy and f"To get a verdict, {remedy}."
+    if status.pause is not None:
+        is_harmful = any(one.status.get("concern") == "Harm" for one in tiles)
+        if is_harmful and status.pause.reason is PauseReason.TRADE_OFF:
+            return Advice(text="A gate has proven harm.", offer="abort")
+        return _PAUSES.get(status.pause.reason, Advice(text=fix, offer="resume"))
+    usual = Advice(text=fix or (_describe_wait(status, tiles) if is_calm else ""))
+    return _DIAGNOSE if status.blind_since else _WAITS.get(get_code(status.message), usual)
+
+
+def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
+    """Promise progress only while every awaited gate is counting."""
+    waits = [one.status for one in tiles if "wait" in one.status]
+    if empty := [one for one in waits if not one["wait"]["samples"]]:
+        labels = ", and submit their labels with `sluice ledger label FILE`"
+        return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
+    if status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits):
+        return ""
+    return "No action is needed. The rollout continues automatically."

@@ -1,0 +1,178 @@
+"""Situations in which a user opens the console, made by the real controller and monitor."""
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from functools import cache, partial
+from pathlib import Path
+
+import numpy as np
+from sluice_core.phase import Phase
+from sluice_core.tally import Unpaired
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.simulation.behaviour import Behaviour, Traffic
+from sluice_operator.simulation.world import World
+from sluice_package.holdout import HoldoutPerformance
+
+from support.console.governed import PAGE, GovernedSite, build_packages
+from support.console.rollouts import ADDRESS, LATENCY, QUALITY, start
+from support.ledger.rows import answered, truth
+from support.local import paired
+from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri
+from support.monitor.monitored_model import MonitoredModel, build_reference
+from support.rollout.clearance import OWNER, VALIDATOR, digest_of
+
+USUAL, WORSE = Behaviour(error_rate=0.001), Behaviour(error_rate=0.001, worse=0.2)
+SLO = {"name": "errors", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.05"}
+CANARY = [{"setWeight": 20}, {"analysis": {"gates": ["errors"]}}, {"setWeight": 50}]
+CANARY += [{"analysis": {"gates": ["errors", "latency"]}}]
+SHADOW = [{"mirror": {"percent": 100}}, {"analysis": {"gates": ["quality"]}}, *CANARY]
+_build_packages = cache(partial(build_packages, improves=True))
+
+
+def create(folder: Path, seconds_ago: float, rate: float = 100) -> SimulatedLaptop:
+    """Return an empty installation. Its clock starts early, so that a situation ends about now."""
+    traffic = Traffic(per_second=rate, label_delay=timedelta(seconds=1))
+    world = World(traffic=traffic, now=datetime.now(UTC) - timedelta(seconds=seconds_ago))
+    return SimulatedLaptop(home=Home(root=folder / ".sluice"), world=world)
+
+
+def wait_for_samples(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 40, rate=20)
+    laptop.world.task = "Classification"
+    laptop.restart()
+    laptop.wants("1", USUAL).until(Phase.HEALTHY)
+    return start(laptop, "2", USUAL, CANARY, [SLO | {"minSamples": 1000}, LATENCY]).run(36)
+
+
+def wait_for_tester(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 10).wants("1", USUAL).until(Phase.HEALTHY)
+    steps = [{"preview": {"testers": ["qa"]}}, *CANARY]
+    model = {"uri": uri("2"), "digest": digest_of(uri("2"))}
+    return start(laptop, "2", USUAL, steps, [SLO, LATENCY], model=model).run(6)
+
+
+def roll_back_shadow(folder: Path) -> SimulatedLaptop:
+    """Version 2 was promoted before, so the console could also undo a good model."""
+    laptop = create(folder, 60).wants("1", USUAL).until(Phase.HEALTHY)
+    start(laptop, "2", USUAL, CANARY[:1], [SLO]).run(1).until(Phase.HEALTHY)
+    start(laptop, "3", WORSE, SHADOW, [QUALITY, SLO, LATENCY])
+    return laptop.until(Phase.ROLLED_BACK).run(1)
+
+
+class _ServedModel(MonitoredModel):
+    """Monitors the stable revision of a real deployment."""
+
+    def __init__(self, laptop: SimulatedLaptop, ledger: SqliteLedger) -> None:
+        self.api, self.ledger, self.namespace = laptop.home.objects, ledger, "default"
+        self.now, self.rng = laptop.now, np.random.default_rng(1)
+        self.revision = laptop.status.stable.name
+        holdout = HoldoutPerformance.from_accuracy(0.89, 5000, None)
+        self.put_reference(build_reference().model_copy(update={"performance": holdout}))
+        self.monitors = [self.start_monitor()]
+
+
+def halve_accuracy(folder: Path) -> SimulatedLaptop:
+    """A shadow is rolled back harmlessly, and then the stable model's labels turn bad."""
+    laptop = create(folder, 320).wants("1", USUAL).until(Phase.HEALTHY)
+    start(laptop, "2", WORSE, SHADOW, [QUALITY, SLO, LATENCY]).until(Phase.ROLLED_BACK)
+    with SqliteLedger(folder / "labels.db", lambda: laptop.now.timestamp()) as ledger:  # noqa: PLW0108 - the time advances
+        model = _ServedModel(laptop, ledger)
+        for minute, wrong in enumerate((22, 22, 113, 113, 113)):
+            ids, now = [f"{minute}-{row}" for row in range(200)], laptop.now.timestamp()
+            ledger.append_predictions(answered(one, model.revision, at=now) for one in ids)
+            ledger.append_labels(truth(one, str(int(k >= wrong))) for k, one in enumerate(ids))
+            laptop.pass_time(timedelta(minutes=1))
+            model.serve(1, rows=200, age=2.0 * (minute > 1))
+    return laptop.run(2)
+
+
+def wait_for_approval(folder: Path) -> SimulatedLaptop:
+    site, packages = GovernedSite(create(folder, 0)), _build_packages(folder.parent / "models")
+    site.govern()
+    site.release(packages[0])
+    site.deploy(packages[1])
+    return site.laptop
+
+
+def prove_approved_model_harmful(folder: Path) -> SimulatedLaptop:
+    site = GovernedSite(wait_for_approval(folder))
+    site.laptop.world.behaviours[uri("2")] = FAILING
+    site.approve("Owner", OWNER)
+    site.approve("Validator", VALIDATOR)
+    return site.laptop.until(Phase.ROLLED_BACK).run(1)
+
+
+def find_trade_off(folder: Path) -> SimulatedLaptop:
+    laptop = paired.use_pairs(create(folder, 15), paired.build_pairs(threshold=0.3))
+    start(laptop.wants("1").until(Phase.HEALTHY), "2", HEALTHY, paired.STEPS, [paired.DETECTION])
+    return laptop.run(12)
+
+
+def start_canary(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 10, rate=20).wants("1", USUAL).until(Phase.HEALTHY)
+    return start(laptop, "2", USUAL, CANARY, [SLO, LATENCY]).run(6)
+
+
+def share_outage(folder: Path) -> SimulatedLaptop:
+    laptop = start_canary(folder)
+    laptop.world.behaviours |= dict.fromkeys(map(uri, "12"), Behaviour(broken="out of memory"))
+    return laptop.run(3)
+
+
+def limit_scaling(folder: Path) -> SimulatedLaptop:
+    laptop = start_canary(folder)
+    observe, limit = laptop.world.observe, "the quota of the namespace allows no more Pods"
+    laptop.world.observe = lambda name: replace(
+        observe(name), limit=limit, limit_reason="QuotaExceeded"
+    )
+    return laptop.run(3)
+
+
+def mismatch_labels(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 15).wants("1", USUAL).until(Phase.HEALTHY)
+    world, windows = laptop.world, laptop.world.windows
+    world.traffic = replace(world.traffic, label_delay=timedelta(days=1))
+    world.windows = lambda *query: tuple(
+        replace(one, unpaired=Unpaired.UNMATCHED) if one.gate == "quality" else one
+        for one in windows(*query)
+    )
+    return start(laptop, "2", USUAL, SHADOW, [QUALITY, SLO, LATENCY]).run(12)
+
+
+@dataclass(frozen=True)
+class Situation:
+    build: Callable[[Path], SimulatedLaptop]
+    page: str = ADDRESS
+    command: str = f"rollout get {NAME}"
+    is_running: bool = True
+
+    @contextmanager
+    def open(self, folder: Path) -> Iterator[SimulatedLaptop]:
+        """Create the state directory `.sluice` in a folder, and keep it in this situation."""
+        laptop = self.build(folder)
+        laptop.home.endpoint.write_text(json.dumps({"port": 1, "pid": os.getpid()}))
+        with hold_lock(laptop.home) if self.is_running else nullcontext():
+            yield laptop
+
+
+SITUATIONS = {
+    "waiting": Situation(wait_for_samples),
+    "preview": Situation(wait_for_tester),
+    "rollback": Situation(roll_back_shadow),
+    "decay": Situation(halve_accuracy, "/", "rollout list"),
+    "approval": Situation(wait_for_approval, PAGE, f"approvals {NAME}"),
+    "harmful": Situation(prove_approved_model_harmful, PAGE, f"approvals {NAME}"),
+    "trade-off": Situation(find_trade_off),
+    "stopped": Situation(start_canary, is_running=False),
+}
+RARE_SITUATIONS = {
+    "outage": Situation(share_outage),
+    "scaling": Situation(limit_scaling),
+    "unpaired": Situation(mismatch_labels),
+}
