@@ -162,3 +162,16 @@ def test_views_and_streams_are_accessible(page, home, tmp_path):
     visit(page, "/features")
     expect(page.locator("#conclusion")).to_contain_text("1 stream is lagging")
     check_page(page, "features")
+
+    payments = shop / "payments.csv"
+    head, *rows = payments.read_text().splitlines()
+    future = rows[-1].replace(today, f"{hours_ago(-48):%Y-%m-%d}")
+    many = [f"{key},{today}T08:00:00,1" for key in range(3, 2000)]
+    for badge, kept in (("Incomplete", [*rows, *many, future]), ("Fill refused", rows)):
+        payments.write_text("\n".join([head, *kept, ""]))
+        sluice(shop, "features", "fill", "spending", "--home", home.root)
+        visit(page, "/features")
+        card = page.locator("#view-list .card", has_text=badge)
+        expect(card).to_be_visible()
+        expect(card.locator(".command")).to_have_count(0)
+        check_page(page, f"features-{badge.split()[-1].lower()}")

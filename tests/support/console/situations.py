@@ -35,10 +35,12 @@ SHADOW = [{"mirror": {"percent": 100}}, {"analysis": {"gates": ["quality"]}}, *C
 _build_packages = cache(partial(build_packages, improves=True))
 
 
-def create(folder: Path, seconds_ago: float, rate: float = 100) -> SimulatedLaptop:
+def create(
+    folder: Path, seconds_ago: float, rate: float = 100, kind: type[World] = World
+) -> SimulatedLaptop:
     """Return an empty installation. Its clock starts early, so that a situation ends about now."""
     traffic = Traffic(per_second=rate, label_delay=timedelta(seconds=1))
-    world = World(traffic=traffic, now=datetime.now(UTC) - timedelta(seconds=seconds_ago))
+    world = kind(traffic=traffic, now=datetime.now(UTC) - timedelta(seconds=seconds_ago))
     return SimulatedLaptop(home=Home(root=folder / ".sluice"), world=world)
 
 
@@ -114,8 +116,8 @@ def find_trade_off(folder: Path) -> SimulatedLaptop:
     return laptop.run(12)
 
 
-def start_canary(folder: Path) -> SimulatedLaptop:
-    laptop = create(folder, 10, rate=20).wants("1", USUAL).until(Phase.HEALTHY)
+def start_canary(folder: Path, kind: type[World] = World) -> SimulatedLaptop:
+    laptop = create(folder, 10, rate=20, kind=kind).wants("1", USUAL).until(Phase.HEALTHY)
     return start(laptop, "2", USUAL, CANARY, [SLO, LATENCY]).run(6)
 
 
@@ -125,23 +127,23 @@ def share_outage(folder: Path) -> SimulatedLaptop:
     return laptop.run(3)
 
 
-def limit_scaling(folder: Path) -> SimulatedLaptop:
-    laptop = start_canary(folder)
-    observe, limit = laptop.world.observe, "the quota of the namespace allows no more Pods"
-    laptop.world.observe = lambda name: replace(
-        observe(name), limit=limit, limit_reason="QuotaExceeded"
-    )
-    return laptop.run(3)
+class _LimitedWorld(World):
+    def observe(self, name):
+        limit = "the quota of the namespace allows no more Pods"
+        return replace(super().observe(name), limit=limit, limit_reason="QuotaExceeded")
+
+
+class _UnpairedWorld(World):
+    def windows(self, name, questions):
+        return tuple(
+            replace(one, unpaired=Unpaired.UNMATCHED) if one.gate == "quality" else one
+            for one in super().windows(name, questions)
+        )
 
 
 def mismatch_labels(folder: Path) -> SimulatedLaptop:
-    laptop = create(folder, 15).wants("1", USUAL).until(Phase.HEALTHY)
-    world, windows = laptop.world, laptop.world.windows
-    world.traffic = replace(world.traffic, label_delay=timedelta(days=1))
-    world.windows = lambda *query: tuple(
-        replace(one, unpaired=Unpaired.UNMATCHED) if one.gate == "quality" else one
-        for one in windows(*query)
-    )
+    laptop = create(folder, 15, kind=_UnpairedWorld).wants("1", USUAL).until(Phase.HEALTHY)
+    laptop.world.traffic = Traffic(label_delay=timedelta(days=1))
     return start(laptop, "2", USUAL, SHADOW, [QUALITY, SLO, LATENCY]).run(12)
 
 
@@ -173,6 +175,6 @@ SITUATIONS = {
 }
 RARE_SITUATIONS = {
     "outage": Situation(share_outage),
-    "scaling": Situation(limit_scaling),
+    "scaling": Situation(partial(start_canary, kind=_LimitedWorld)),
     "unpaired": Situation(mismatch_labels),
 }

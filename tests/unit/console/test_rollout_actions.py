@@ -152,7 +152,7 @@ def test_abort_works_with_a_damaged_record(laptop, console, field):
     page = console.read(ADDRESS)
     assert "record-notes" in page
     assert "Inconclusive" in page["gate-errors"]
-    assert "Wait 1h Running" in page["steps"]
+    assert "Wait 1h Interrupted" in page["steps"]
     console.submit(confirm(console, "abort"), "confirm")
     assert laptop.run(2).home.rollouts.find(NAME)["status"]["rejected"] == [revision_name("2")]
 

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, check_batch
+from sluice_package.reference import CONFIDENCE
 from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR
@@ -82,3 +83,18 @@ def test_a_negligible_input_may_move_the_predictions_only_slightly(draw, move, a
     assert [check()[2].alarm, check(age=1, spend=2)[2].alarm] == [True, True]
     _, of_inputs, of_answers = check(spend=2)
     assert (bool(of_inputs.alarm), of_answers.alarm) == (alarm, alarm)
+
+
+@pytest.mark.parametrize("highest", [0.99, 0.999998, 1.0])
+@pytest.mark.parametrize("rows", [100, 5000])
+def test_no_confidence_is_shown_above_one(highest, rows):
+    stated = np.minimum(np.linspace(0.2, 1.1, rows), highest)
+    reference = labelled_traffic.build_reference(labelled_traffic.classify(stated, stated > 0.5))
+    checker, ones = DriftChecker(reference, Monitor()), np.ones(500)
+    summary = summarize(reference, {}, ones.astype(int), ones, (HOUR, 2 * HOUR))
+    answers = checker.report(checker.update(checker.start(), summary)).answers
+    (column,) = (one for one in answers if one.name == CONFIDENCE)
+    name = column.bins[np.argmax(column.observed)]
+    assert name != "above 1"
+    assert float(name.split()[-1]) <= 1
+    assert "above 1" not in column.message
