@@ -1,6 +1,6 @@
 """The rollout screen and its reports in a browser."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from playwright.sync_api import expect
@@ -46,6 +46,7 @@ USUAL = Behaviour(error_rate=0.03, slow=0.03)
 @pytest.fixture
 def laptop(tmp_path):
     world = World(traffic=Traffic(per_second=200, label_delay=timedelta(seconds=1)))
+    world.now = datetime.now(UTC)
     laptop = SimulatedLaptop(home=Home(root=tmp_path / "home"), world=world)
     return start(laptop, "1", USUAL, STEPS, GATES).run(4)
 

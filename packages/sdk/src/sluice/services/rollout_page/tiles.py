@@ -218,7 +218,8 @@ def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
 def _explain_estimate(gate: Gate, state: GateState, shown: Plain) -> str:
     if state.evidence.paired and state.evidence.paired.tally.matches_flags:
         return "Stable's threshold is moved here, so that both models flag as many rows."
-    if (wait := shown.get("wait")) and 0 < wait["samples"] < wait["minSamples"]:
+    wait = shown.get("wait", {})
+    if wait.get("progress", 0) >= 1 and wait["samples"] < wait["minSamples"]:
         return "Good bounds are not enough: the step also needs its minimum number of samples."
     is_by_bin = gate.metric is Metric.FEATURE_DRIFT or (
         gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE
