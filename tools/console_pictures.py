@@ -5,6 +5,9 @@ folder, write a desktop, a phone and a terminal picture of each situation in
 tests/support/console/situations.py to it. This needs `script` from util-linux.
 """
 
+# The test helpers are importable only at run time.
+# mypy: disable-error-code="import-not-found"
+
 import argparse
 import io
 import logging
