@@ -41,6 +41,7 @@ from sluice.services.approvals.attach import fetch_attestations, submit
 from sluice.services.approvals.changes import describe_changes, describe_trade_offs
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
+from sluice.services.approvals.verdicts import list_verdicts
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import list_policies
 from sluice.services.installation.target import Target, format_hint
@@ -369,6 +370,7 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         else None,
         changes=describe_changes(body, spec) if isinstance(spec, Spec) else {},
         trade_offs=describe_trade_offs(body, subject.findings),
+        verdicts=tuple(list_verdicts(body["status"], model)),
         stable=stable,
         policy_digest=subject.policy_digest,
         rollout_policy=_describe_policy(place, spec, serving or model, model),
