@@ -2447,6 +2447,11 @@ spec:
                       description: The candidate's share of bad events in this attempt, if the gate counts
                         them.
                       type: number
+                    tradeOff:
+                      description: The recall and precision of both revisions, if the candidate trades
+                        one for the other.
+                      type: string
+                      maxLength: 512
                     wait:
                       description: Present while the current step waits for the gate.
                       type: object
@@ -2468,8 +2473,7 @@ spec:
                           type: integer
                           minimum: 0
                         code:
-                          description: 'A special need or obstacle: Users, Positives, Bursts, DominantUser
-                            or LabelMismatch.'
+                          description: 'A special need or obstacle: Users, Bursts, DominantUser or LabelMismatch.'
                           type: string
                           maxLength: 128
                     lower:

@@ -9,7 +9,9 @@ from sluice_core.types import Verdict
 from sluice_kube.interface import Plain
 
 from sluice_operator.judge.label import describe_mismatch
-from sluice_operator.rollout.concerns import find_open_gates
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.findings import list_pair_figures
+from sluice_operator.rollout.concerns import find_open_gates, get_concern
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import counts_users_once, is_dominated
@@ -19,7 +21,16 @@ def measurement_to_dict(gate: Gate, state: GateState) -> Plain:
     """Return how to read a gate's estimate, and the rate of bad events of each revision."""
     arms = {"stableRate": state.evidence.stable, "candidateRate": state.evidence.candidate}
     rates = {key: round(arm.bad / arm.total, 6) for key, arm in arms.items() if arm.total}
-    return {"scale": _find_scale(gate, state), **(rates if METRICS[gate.metric].axis else {})}
+    shown: Plain = {
+        "scale": _find_scale(gate, state),
+        **(rates if METRICS[gate.metric].axis else {}),
+    }
+    if get_concern(gate, state) is Concern.FLAGS_MOVED:
+        figures = list_pair_figures(state.test, state.evidence)[:2]
+        shown["tradeOff"] = ", ".join(
+            f"{one.name} from {one.stable:.1%} to {one.candidate:.1%}" for one in figures
+        )
+    return shown
 
 
 def _find_scale(gate: Gate, state: GateState) -> str:

@@ -49,7 +49,8 @@ def show_waiting(target: Target, output: Output) -> None:
         print_text("no model is waiting for approval")
     for one in requests:
         waived = f", overridden until {format_time(one.override.expires)}" if one.override else ""
-        model = one.summarize()["model"] + (f", class {one.risk_class}" if one.risk_class else "")
+        model = one.name_subject(one.summarize()["model"])
+        model += f", class {one.risk_class}" if one.risk_class else ""
         print_text(f"{one.deployment}: {model}{waived}")
         if one.harm:
             print_text(f"  Proven harmful in attempt {one.harm.attempt}. {one.harm.summary}")
@@ -69,6 +70,8 @@ def show_request(target: Target, name: str, output: Output, *, stable: bool) -> 
     if request.harm:
         _advise_on_harm(target, request, request.harm.attempt)
         return
+    if request.trade_offs and not request.unmet:
+        _advise_on_trade_off(target, request)
     if differences := describe_differences(request):
         console.print(Text(differences))
     digests = ("--digest", request.digest, "--policy-digest", request.policy_digest)
@@ -77,6 +80,10 @@ def show_request(target: Target, name: str, output: Output, *, stable: bool) -> 
     ):
         words = ("--role", role, "--reason", "TEXT", *_select_stable(request), *digests)
         print_text(f"to approve as {role}: {target.format_command('approve', name, *words)}")
+
+
+def _advise_on_trade_off(target: Target, request: ApprovalRequest) -> None:
+    print_text(f"to continue: {target.format_command('rollout', 'accept', request.deployment)}")
 
 
 def _advise_on_harm(target: Target, request: ApprovalRequest, attempt: int) -> None:
@@ -110,6 +117,8 @@ def decide(target: Target, selection: Selection, intent: Intent, output: Output)
         print_json(result.to_dict())
     else:
         _print_result(request, result)
+        if request.trade_offs and result.counted and not result.unmet:
+            _advise_on_trade_off(target, request)
 
 
 def _confirm(request: ApprovalRequest, intent: Intent) -> None:
@@ -119,18 +128,16 @@ def _confirm(request: ApprovalRequest, intent: Intent) -> None:
             " --policy-digest as shown above, or --yes"
         )
     role = f", role {intent.role}" if intent.role else ""
-    question = f"{intent.decision} {request.model.uri} as {intent.by}{role}?"
+    question = f"{intent.decision} {request.name_subject(request.model.uri)} as {intent.by}{role}?"
     err_console.print(question, markup=False, soft_wrap=True, end="")
     typer.confirm("", abort=True, err=True)
 
 
 def _print_result(request: ApprovalRequest, result: DecisionResult) -> None:
-    one = result.decision
+    one, subject = result.decision, request.name_subject(request.model.uri)
     role = f" as {one.role}" if one.role else ""
     until = f" until {format_time(one.expires)}" if one.expires else ""
-    print_text(
-        f"recorded: {one.decision} of {request.model.uri} by {one.by}{role}{until} ({one.name})"
-    )
+    print_text(f"recorded: {one.decision} of {subject} by {one.by}{role}{until} ({one.name})")
     if result.counted is None and request.policy:
         print_warning("Sluice is not running; the decision takes effect after `sluice up`")
     if result.counted is False:

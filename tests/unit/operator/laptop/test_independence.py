@@ -4,12 +4,17 @@ from datetime import timedelta
 
 import pytest
 import sluice
+from sluice.services.installation.target import Target
+from sluice_cli.main import app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.trainers import build_stated_event
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.lock import hold_lock
+from support.console.client import open_console
+from support.console.rollouts import ADDRESS
 from support.local.audited import AuditedLaptop
 from support.local.audited_site import approve
 from support.local.paired import DETECTION, LATE, STEPS, build_pairs, use_pairs
@@ -23,6 +28,7 @@ from support.rollout.clearance import (
     digest_of,
     policy_body,
 )
+from typer.testing import CliRunner
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:.*(not running|cannot attach)")]
 TRAINER = "trainer@example.com"
@@ -49,6 +55,14 @@ def read_governance(laptop):
 
 def list_exceptions(laptop):
     return [(one.kind, one.by) for one in connect(laptop).audit_exceptions().exceptions]
+
+
+def read_screens(laptop):
+    """Return the rollout page, the approval page and the terminal's status."""
+    with hold_lock(laptop.home), open_console(Target(home=laptop.home.root)) as console:
+        shown = CliRunner().invoke(app, ["rollout", "get", NAME, "--home", str(laptop.home.root)])
+        assert "waits for approval by" in console.get("/").text
+        return console.read(ADDRESS), console.read(f"{ADDRESS}/approval"), shown.stdout
 
 
 @pytest.fixture
@@ -98,6 +112,10 @@ def test_a_deployment_that_is_created_again_keeps_its_class(laptop):
 def test_approvers_and_auditors_see_a_change_that_waits(laptop):
     approve(laptop.deploy("1"), "1")
     client = connect(laptop.until_stable("1").deploy("1", outputs=ALWAYS_ONE).run(2))
+    rollout, approval, terminal = read_screens(laptop)
+    assert "not in effect" in rollout["advice"]
+    assert "Replace" in approval["proposal"]
+    assert "change to outputs is not in effect" in terminal
     (request,) = client.approvals()
     assert (list(request.changes), request.is_stable) == (["outputs"], False)
     assert not client.approval_request(NAME, stable=True).unmet
@@ -141,6 +159,10 @@ def test_a_trade_off_needs_the_approvals_of_the_model_on_every_path(laptop):
     candidate = run_shadow(laptop, build_pairs(threshold=0.3)).status.candidate
     approve_trade_off(laptop, "owner", OWNER)
     approve_trade_off(laptop, "validator", TRAINER)
+    rollout, approval, terminal = read_screens(laptop)
+    assert ("main-action" in rollout, "action-accept" in rollout) == (True, False)
+    assert "precision from" in approval["proposal"]
+    assert f"sluice approvals {NAME}" in terminal
     for verb in ("Accept", "Promote", "SkipStep", "PromoteFull", "Resume"):
         assert act(laptop, ActionVerb(verb), candidate) == "Ignored"
     approve_trade_off(laptop, "validator", VALIDATOR)

@@ -230,6 +230,8 @@ class GateStatus(StatusModel):
     """Stable's share of bad events in this attempt, if the gate counts them."""
     candidate_rate: float | None = None
     """The candidate's share of bad events in this attempt, if the gate counts them."""
+    trade_off: Line | None = None
+    """The recall and precision of both revisions, if the candidate trades one for the other."""
     wait: GateWait | None = None
     """Present while the current step waits for the gate."""
     lower: float | None = None

@@ -7,6 +7,8 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.governance.settings import get_settings_status, list_changes, select_settings
 from sluice_kube.resources import Object
 
+from sluice.services.rollouts.gate_line import describe_gate
+
 
 def describe_changes(body: Object, spec: Spec) -> dict[str, str]:
     """Return how the settings of a resolved spec differ from those of stable, by field."""
@@ -44,7 +46,7 @@ def describe_trade_offs(body: Object, findings: Sequence[str]) -> tuple[str, ...
     """Return what the gates have found."""
     status = body["status"]
     texts = {
-        f"{one['name']}/{one.get('concern')}": f"gate {one['name']}: {one.get('message')}"
+        f"{one['name']}/{one.get('concern')}": f"gate {one['name']}: {describe_gate(one).text}"
         for one in status.get("gates", ())
     }
     texts["VerdictOverturned"] = status.get("followUp", {}).get("overturned", "")

@@ -174,6 +174,17 @@ class ApprovalRequest:
         }
         return {title: text for title, text in fields.items() if text}
 
+    @property
+    def is_change(self) -> bool:
+        """Whether the decision is only about other settings for the stable model."""
+        return bool(self.changes) and self.stable is None
+
+    def name_subject(self, model: str) -> str:
+        """Return what the decision is about, given a name for the model."""
+        if self.trade_offs:
+            return f"the trade-off of {model}"
+        return f"the settings change of {model}" if self.is_change else model
+
     def format_trainers(self) -> str:
         """Name the trainers, or return "" if they were not looked up."""
         return "" if self.trainers is None else ", ".join(self.trainers) or "not recorded"

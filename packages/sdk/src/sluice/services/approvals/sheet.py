@@ -249,6 +249,8 @@ class Sheet:
         request, title = self.request, self.title
         if self._status.get("phase") == Phase.ROLLED_BACK and not request.is_stable:
             return "warn", f"{title} was rolled back. An approval does not start it again."
+        if request.trade_offs:
+            return "warn", f"The trade-off of {title} is approved, and can now be accepted."
         if self.manual_step:
             return "warn", f"{title} waits for a manual approval to continue its rollout."
         if not request.policy:
@@ -262,13 +264,20 @@ class Sheet:
         if override := request.override:
             until = format_time(override.expires)
             return "warn", f"An emergency override releases {title} until {until}."
-        if any(one.name == NO_REJECTION for one in request.unmet):
+        is_rejected = any(one.name == NO_REJECTION for one in request.unmet)
+        if (subject := request.name_subject(title)) != title:
+            state = "was rejected" if is_rejected else f"is not cleared: it has {count}"
+            return "warn", f"T{subject[1:]} {state}."
+        if is_rejected:
             return "bad", f"{title} was rejected."
         if request.is_stable:
             return "warn", f"{title} serves, but has {count}."
-        if not request.policy:
-            return "warn", f"{title} waits for a tester's sign-off."
-        return "warn", f"{title} is not cleared for release: it has {count}."
+        state = (
+            f"is not cleared for release: it has {count}"
+            if request.policy
+            else "waits for a tester's sign-off"
+        )
+        return "warn", f"{title} {state}."
 
 
 def name_condition(name: str) -> str:
@@ -279,9 +288,8 @@ def name_condition(name: str) -> str:
 def describe_result(request: ApprovalRequest, result: DecisionResult) -> tuple[bool, str]:
     """Return whether a decision has taken effect, and a message for the person who made it."""
     one = result.decision
-    text = (
-        f"Recorded the {_RECORDED[one.decision]} of {format_model(request.model.uri)} by {one.by}."
-    )
+    subject = request.name_subject(format_model(request.model.uri))
+    text = f"Recorded the {_RECORDED[one.decision]} of {subject} by {one.by}."
     if result.counted is None and request.policy:
         return False, f"{text} Sluice is not running, so it takes effect after `sluice up`."
     if result.counted is False:

@@ -222,9 +222,22 @@ class Inspection:
             sentence = f"{self._stable} serves without a valid approval."
             topic = Topic.APPROVAL if stable["state"] == StableState.LAPSED else Topic.WARNING
             yield self._find(topic, sentence, "", since, "stable approval")
-        if not (waiting := self._get_waiting()):
-            return
-        unmet = [one for one in governance.get("requirements", ()) if not one["met"]]
+        settings, trade_off = governance.get("settings") or {}, governance.get("tradeOff") or {}
+        if waiting := self._get_waiting():
+            yield self._find_unmet(
+                name_revision(waiting["revision"]), governance, waiting.get("since")
+            )
+        elif fields := ", ".join(settings.get("waiting", ())):
+            yield self._find_unmet(
+                f"A change to {fields} of {self._stable}", governance, settings.get("waitingSince")
+            )
+        elif trade_off.get("state") == "Waiting" and (pause := self._status.get("pause")):
+            yield self._find_unmet(
+                f"The trade-off of {self._candidate}", trade_off, pause.get("since")
+            )
+
+    def _find_unmet(self, subject: str, assessed: Object, since: str | None) -> Finding:
+        unmet = [one for one in assessed.get("requirements", ()) if not one["met"]]
         names = {one["name"] for one in unmet}
         other = [one for one in unmet if one["name"] not in APPROVAL_REQUIREMENTS - {NO_REJECTION}]
         predicate = "is held by the governance policy"
@@ -234,9 +247,9 @@ class Inspection:
             predicate = f"waits for approval by the {' and the '.join(roles).lower()}"
         elif names & APPROVAL_REQUIREMENTS:
             predicate = "waits for approval by a second person"
-        sentence = f"{name_revision(waiting['revision'])} {predicate}."
+        sentence = f"{subject} {predicate}."
         detail = "; ".join(f"{one['name']}: {one['message']}" for one in other)
-        yield self._find(Topic.APPROVAL, sentence, detail, waiting.get("since"), "approval")
+        return self._find(Topic.APPROVAL, sentence, detail, since, "approval")
 
     def _check_waits(self) -> Iterator[Finding]:
         status, subject = self._status, self._candidate or self._stable

@@ -12,7 +12,11 @@ from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.gate_line import needs_labels
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
-from sluice.services.rollouts.view import RolloutView
+from sluice.services.rollouts.view import (
+    RolloutView,
+    describe_held_change,
+    needs_trade_off_approval,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +70,18 @@ def choose_advice(
         return Advice(offer="undo")
     if any(one.topic is Topic.DEGRADED for one in alerts):
         return Advice(link="incident")
-    return _advise_on_rollout(status, tiles, is_calm=not alerts)
+    return _require_approval(view, _advise_on_rollout(status, tiles, is_calm=not alerts))
+
+
+def _require_approval(view: RolloutView, advice: Advice) -> Advice:
+    if held := describe_held_change(view):
+        return Advice(text=held, link="approval")
+    if advice.offer == "accept" and needs_trade_off_approval(view):
+        return Advice(
+            text="If this change is intended, have it approved. Otherwise, abort the rollout.",
+            link="approval",
+        )
+    return advice
 
 
 def _advise_on_rollout(status: Status, tiles: Sequence[GateTile], *, is_calm: bool) -> Advice:

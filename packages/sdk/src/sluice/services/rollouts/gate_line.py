@@ -54,7 +54,9 @@ def describe_gate(
         label = concern if concern and not is_rejected else "Harm"
         return GateLine(name, label, "warn" if concern or is_observed else "bad", text)
     if concern:
-        text = _join(": ", CONCERNS.get(gate["concern"], ""), _measure(gate))
+        text = gate.get("tradeOff") or _join(
+            ": ", CONCERNS.get(gate["concern"], ""), _measure(gate)
+        )
         return GateLine(name, concern, "warn", text)
     if gate.get("error") and (is_running or gate["verdict"] != "Safe"):
         return GateLine(name, "No data", "warn", gate["error"])
@@ -126,6 +128,8 @@ def _estimate_time(wait: Fields, spent: float | None) -> str:
     if done >= 1 or spent < MIN_SECONDS:
         return "" if is_known else "no time estimate yet"
     left = format_seconds(max(spent * (1 - done) / done, 1))
+    if spent / done > wait["timeoutSeconds"]:
+        return f"about {left} to go, which is past the timeout"
     return f"about {left} to go" if is_known else f"{left} or more to go"
 
 

@@ -11,7 +11,7 @@ from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
-from sluice.services.rollouts.view import find_condition
+from sluice.services.rollouts.view import find_condition, needs_trade_off_approval
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +59,7 @@ def choose_action(
     """Return the most urgent action, or None if a settled deployment needs none."""
     actions = (
         *_protect_clients(snapshot, incidents),
+        *_weigh_trade_off(snapshot),
         *_decide(snapshot),
         *_supply_gates(snapshot, gates),
     )
@@ -90,6 +91,22 @@ def _investigate(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[Ne
     if snapshot.view.get("stream", {}).get("lagging"):
         words = ("rollout", "get", snapshot.view["name"], "--verbose")
         yield NextAction("see which stream worker is behind", words)
+
+
+def _weigh_trade_off(snapshot: Snapshot) -> Iterator[NextAction]:
+    view = snapshot.view
+    if (snapshot.body["status"].get("pause") or {}).get("reason") != PauseReason.TRADE_OFF:
+        return
+    if any(
+        one.get("concern") == "Harm" and f"{one['name']}/Harm" not in view.get("accepted", ())
+        for one in view["gates"]
+    ):
+        yield NextAction("a gate has proven harm, so roll back", ("rollout", "abort", view["name"]))
+    if needs_trade_off_approval(view):
+        yield NextAction(
+            "abort the rollout or, if this is intended, have it approved",
+            ("approvals", view["name"]),
+        )
 
 
 def _decide(snapshot: Snapshot) -> Iterator[NextAction]:

@@ -20,7 +20,12 @@ from sluice.services.rollouts.status import (
     is_rejected,
     is_up_to_date,
 )
-from sluice.services.rollouts.view import find_condition, list_notes, name_models
+from sluice.services.rollouts.view import (
+    describe_held_change,
+    find_condition,
+    list_notes,
+    name_models,
+)
 
 _REPLACED: Final = frozenset(
     {
@@ -147,6 +152,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
     body, status = snapshot.body, snapshot.body["status"]
     if not is_up_to_date(body):
         yield f"{PENDING_MESSAGE}. This is the status before it."
+    yield describe_held_change(snapshot.view)
     if held := _find_held(status):
         yield _describe_hold(snapshot, held)
     elif retreat := status.get("retreat"):
@@ -166,7 +172,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
 
 def _describe_hold(snapshot: Snapshot, held: Object) -> str:
     view = snapshot.view
-    subject = f"A change to {_name(held)}" if held["name"] == view["stable"] else _name(held)
+    subject = _name(held)
     if is_rejected(view):
         return f"{subject} was rejected by an approver."
     if any(one["name"] in APPROVAL_REQUIREMENTS for one in view["governance"]["unmet"]):

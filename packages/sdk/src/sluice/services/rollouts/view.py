@@ -86,7 +86,25 @@ def _describe_governance(status: Mapping[str, Any]) -> dict[str, Any]:
         "unmet": [{"name": one["name"], "message": one["message"]} for one in unmet],
         "waiting": held["uri"] if held else None,
         "rejected": bool(held) and any(one["name"] == "NoRejection" for one in unmet),
+        **(
+            {"changes": fields} if (fields := governance.get("settings", {}).get("waiting")) else {}
+        ),
+        **({"tradeOff": found["state"]} if (found := governance.get("tradeOff")) else {}),
     }
+
+
+def describe_held_change(view: RolloutView) -> str:
+    """Return which changes to the stable model's settings are not in effect, or ""."""
+    if not (fields := view.get("governance", {}).get("changes")):
+        return ""
+    is_rejected = any(one["name"] == "NoRejection" for one in view["governance"]["unmet"])
+    cause = "an approver has rejected it" if is_rejected else "the governance policy holds it"
+    return f"The change to {', '.join(fields)} is not in effect, because {cause}."
+
+
+def needs_trade_off_approval(view: RolloutView) -> bool:
+    """Return whether approvers must decide on a finding before a user can accept it."""
+    return bool(view.get("governance", {}).get("tradeOff") == "Waiting")
 
 
 def _describe_stream(status: Mapping[str, Any]) -> dict[str, Any] | None:

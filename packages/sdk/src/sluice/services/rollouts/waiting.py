@@ -34,7 +34,13 @@ from sluice.services.rollouts.summary import (
     find_deciding_gate,
     summarize_rollout,
 )
-from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned, name_models
+from sluice.services.rollouts.view import (
+    RolloutView,
+    build_view,
+    describe_held_change,
+    describe_overturned,
+    name_models,
+)
 
 POLL_SECONDS = 0.1
 """The interval in local mode, where a poll only reads a file."""
@@ -162,8 +168,8 @@ def wait_for_model(
         view = build_view(body) if _is_current(target, body) else None
         if view and _has_arrived(body, view, model, bake=bake):
             inform(f"{name}: {_format_model(model)} serves all requests")
-            if overturned := describe_overturned(view):
-                warn(f"{name}: " + parse_stored(overturned))
+            for caveat in filter(None, (describe_overturned(view), describe_held_change(view))):
+                warn(f"{name}: " + parse_stored(caveat))
             return
         state = reporter.report(body, view)
     raise WaitTimeoutError(
