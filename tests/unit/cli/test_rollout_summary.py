@@ -54,7 +54,7 @@ def set_condition(body, kind, status, reason, message):
     [
         ({"samples": 81, "progress": 1}, "81 of 100 requests in this step; about 19 s to go"),
         ({"samples": 81, "progress": 0}, "81 of 100 requests in this step; 19 s or more"),
-        ({"samples": 400, "progress": 0.25}, "than 400 requests in this step; about 81 s to go"),
+        ({"samples": 400, "progress": 0.5}, "than 400 requests in this step; about 81 s to go"),
         ({"samples": 400, "progress": 0}, "no time estimate yet"),
         ({"samples": 0, "progress": 0}, "no requests in this step yet"),
         ({"samples": 81, "code": "DominantUser"}, "one user sends"),
@@ -109,6 +109,12 @@ def test_an_open_incident_is_not_hidden_behind_healthy(laptop, words):
 def test_an_alarm_precedes_the_rollout(body):
     set_condition(body, "MonitorOk", "False", "Alarm", "Accuracy has fallen")
     assert "Accuracy has fallen" in render(body).splitlines()[1]
+
+
+def test_a_trade_off_leads_to_its_figures_instead_of_its_acceptance(body):
+    pause = {"reason": "TradeOff", "phase": "Shadowing"}
+    body["status"] |= {"phase": "Paused", "code": "TradeOff", "pause": pause}
+    assert render(body).endswith("  sluice rollout get --verbose churn")
 
 
 def test_limited_scaling_is_shown(body):

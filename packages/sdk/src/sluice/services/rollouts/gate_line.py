@@ -16,11 +16,9 @@ from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNING
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 Fields = Mapping[str, Any]
-MIN_PROGRESS: Final = 0.05
+MIN_PROGRESS: Final = 0.2
 MIN_SECONDS: Final = 3.0
 """With less progress or less time in a step, an estimate of the remaining time is mostly noise."""
-INITIAL_DEFICIT: Final = 0.5
-"""A mixture's log e-value lags behind linear growth, by about this part of its threshold."""
 SETTLING_SECONDS: Final = 30.0
 _EARLY_WARNINGS: Final = frozenset({"OneOutcome", "SelectiveLabels", "EarlierLabels"})
 """The first labels of a step often cause these, so they count only after `SETTLING_SECONDS`."""
@@ -47,15 +45,14 @@ def describe_gate(
     status, name = status or {}, gate["name"]
     is_running = (status.get("pause") or status).get("phase") in TRIAL_PHASES
     concern = describe_concern(gate, status.get("accepted", ()))
+    is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
+    label = concern if concern and not is_rejected else gate["verdict"]
     if gate["verdict"] == "Harm":
         is_observed = gate.get("role") == GateRole.OBSERVE
         text = _describe_harm(gate) + (" (not enforced)" if is_observed else "")
-        is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
-        label = concern if concern and not is_rejected else "Harm"
         return GateLine(name, label, "warn" if concern or is_observed else "bad", text)
     if concern:
-        text = _join(": ", CONCERNS.get(gate["concern"], ""), _measure(gate))
-        return GateLine(name, concern, "warn", text)
+        return GateLine(name, label, "warn", _describe_finding(gate))
     if gate.get("error") and (is_running or gate["verdict"] != "Safe"):
         return GateLine(name, "No data", "warn", gate["error"])
     if is_running and "wait" in gate:
@@ -121,8 +118,7 @@ def _estimate_time(wait: Fields, spent: float | None) -> str:
         return ""
     counted = wait["samples"] / max(wait["minSamples"], 1)
     is_known = wait["progress"] >= MIN_PROGRESS
-    proven = (wait["progress"] + INITIAL_DEFICIT) / (1 + INITIAL_DEFICIT)
-    done = min(proven, counted) if is_known else counted
+    done = min(wait["progress"], counted) if is_known else counted
     if done >= 1 or spent < MIN_SECONDS:
         return "" if is_known else "no time estimate yet"
     left = format_seconds(max(spent * (1 - done) / done, 1))
@@ -140,6 +136,13 @@ def _find_unit(gate: Fields) -> str:
     if needs_labels(gate):
         return "positive label" if MEASURES[gate["metric"]].only_positives else "label"
     return "request" if gate.get("metric") in BURST_METRICS else "prediction"
+
+
+def _describe_finding(gate: Fields) -> str:
+    finding = CONCERNS.get(gate["concern"], "")
+    if gate["concern"] == "FlagsMoved" and gate.get("estimate", 0) > 1:  # name the cost of a gain
+        finding = "it flags many more rows"
+    return _join(": ", finding, _measure(gate))
 
 
 def _describe_harm(gate: Fields) -> str:
@@ -175,7 +178,7 @@ def _measure(gate: Fields) -> str:
     return {
         "Ratio": f"{known.noun} {estimate - 1:+.0%} vs stable",
         "Change": f"{known.noun} {estimate:+.1%} vs stable",
-        "Difference": f"{known.noun} {estimate:+.3g} vs stable",
+        "Difference": f"{known.noun} {round(estimate, 4):+zg} vs stable",
         "Value": f"{known.noun} {estimate:.3g}",
     }.get(scale or "", "")
 

@@ -32,8 +32,8 @@ _ACTIONS: Final[dict[str, tuple[str, str]]] = {
     PauseReason.STEP: _RESUME,
     PauseReason.UNAPPROVED: _APPROVE,
     PauseReason.TRADE_OFF: (
-        "abort the rollout or, if this is intended, accept it",
-        "rollout accept",
+        "compare both models, then run `rollout abort` or `rollout accept`",
+        "rollout get --verbose",
     ),
     PauseReason.OVERTURNED: ("unless the new labels are wrong, roll back", "rollout abort"),
     PauseReason.INCOMPATIBLE: ("unless clients are ready for this, roll back", "rollout abort"),
