@@ -245,7 +245,8 @@ class DeploymentHistory:
         """Return whether a tester made the decision while the strategy had a preview step."""
         if decision.data.get("role") != ApprovalRole.TESTER:
             return False
-        strategy = self.find_spec(decision.time).get("spec", {}).get("strategy", {})
+        data = self.find_spec(decision.time)
+        strategy = (data.get("spec", {}) | data.get("requested", {})).get("strategy", {})
         return any("preview" in step for step in strategy.get("steps", ()))
 
     def find_clearance(self, entry: AuditEntry) -> Plain:
