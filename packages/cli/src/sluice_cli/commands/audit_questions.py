@@ -24,7 +24,18 @@ _TIMES = "2026-03-01, '2026-03-01 14:30', 'yesterday 9:00' or '3h ago'"
 _MODEL = "models:/NAME/VERSION, a revision, or a digest or its first 8 digits"
 _KINDS = (
     *("training", "registration", "deployment", "approval", "clearance", "action", "verdict"),
-    *("traffic", "features", "policy", "override", "token", "erasure", "restore", "gap", "key", "redaction"),
+    *(
+        "traffic",
+        "features",
+        "policy",
+        "override",
+        "token",
+        "erasure",
+        "restore",
+        "gap",
+        "key",
+        "redaction",
+    ),
 )
 DeploymentOption = Annotated[
     str | None,

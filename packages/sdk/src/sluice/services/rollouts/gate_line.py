@@ -52,14 +52,7 @@ def describe_gate(
         text = _describe_harm(gate) + (" (not enforced)" if is_observed else "")
         return GateLine(name, label, "warn" if concern or is_observed else "bad", text)
     if concern:
-<<<<<<< HEAD
-        text = gate.get("tradeOff") or _join(
-            ": ", CONCERNS.get(gate["concern"], ""), _measure(gate)
-        )
-        return GateLine(name, concern, "warn", text)
-=======
         return GateLine(name, label, "warn", _describe_finding(gate))
->>>>>>> terminal
     if gate.get("error") and (is_running or gate["verdict"] != "Safe"):
         return GateLine(name, "No data", "warn", gate["error"])
     if is_running and "wait" in gate:
