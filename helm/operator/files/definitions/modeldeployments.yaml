@@ -3187,6 +3187,14 @@ spec:
                               those of the same second.'
                             type: integer
                             minimum: 0
+                      trainers:
+                        description: The people who trained or imported the model, according to the audit
+                          log.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 64
                   released:
                     description: The current and former stable models that were cleared.
                     type: array
@@ -3319,16 +3327,41 @@ spec:
                               type: string
                               maxLength: 128
                             policyDigest:
-                              description: Digest of the rollout policy that they belong to, if it is
-                                known.
+                              description: Digest of the rollout policy that they belong to.
                               type: string
                               maxLength: 128
+                            assumed:
+                              description: Whether they come from another model's spec, because this revision
+                                predates the records.
+                              type: boolean
                             values:
                               description: The values by field, as JSON. A former stable revision keeps
                                 `outputs` and `fallback`.
                               type: string
                               maxLength: 1000000
                         maxItems: 64
+                      former:
+                        description: The approved settings of stable before their last change. Nothing
+                          holds a return to them.
+                        type: object
+                        properties:
+                          revision:
+                            description: Name of the revision.
+                            type: string
+                            maxLength: 128
+                          policyDigest:
+                            description: Digest of the rollout policy that they belong to.
+                            type: string
+                            maxLength: 128
+                          assumed:
+                            description: Whether they come from another model's spec, because this revision
+                              predates the records.
+                            type: boolean
+                          values:
+                            description: The values by field, as JSON. A former stable revision keeps
+                              `outputs` and `fallback`.
+                            type: string
+                            maxLength: 1000000
                   tradeOff:
                     description: The latest findings of gates that no user has accepted.
                     type: object
@@ -3475,9 +3508,9 @@ spec:
                     description: Approvals that an upgrade has bound to another policy digest.
                     type: object
                     properties:
-                      policyDigest:
-                        description: The digest that the same spec had after the upgrade, under which
-                          they count.
+                      laterFields:
+                        description: Digest of the other fields at the upgrade. The approvals count only
+                          for those values.
                         type: string
                         maxLength: 128
                       approvals:

@@ -29,6 +29,7 @@ _CLASS = "governance.riskClass"
 class _Record(NamedTuple):
     policy_digest: str
     values: Settings
+    is_assumed: bool = False
 
 
 class ApprovedSettings:
@@ -41,11 +42,17 @@ class ApprovedSettings:
         self.policy_digest = compute_policy_digest(spec)
         self._requested = _Record(self.policy_digest, select_settings(spec.to_dict()))
         self._records = {
-            one.revision: _Record(one.policy_digest, json.loads(one.values))
+            one.revision: _Record(one.policy_digest, json.loads(one.values), one.assumed)
             for one in known.revisions
         }
+        self._former = (
+            known.former if status.stable and status.stable.name == known.stable else None
+        )
         if status.stable:
             self._records[status.stable.name] = self._recall_stable(self._records.get(known.stable))
+        is_return = self._former and self._former.policy_digest == self.policy_digest
+        if is_return and self.waiting and not self.lowers_class:
+            self._records[self._wanted.name], self._former = self._requested, None
 
     @property
     def waiting(self) -> tuple[str, ...]:
@@ -60,11 +67,23 @@ class ApprovedSettings:
         stable = self._find(self._status.stable)
         return stable.values.get(_CLASS, "") if stable else self._last_class
 
+    @property
+    def lowers_class(self) -> bool:
+        """Whether the spec declares a class below `risk_class`."""
+        return _rank(self._requested.values.get(_CLASS)) < _rank(self.risk_class)
+
     def keep_class(self, spec: Spec) -> Spec:
         """Return the spec with at least `risk_class`."""
-        if _rank(self.risk_class) <= _rank(self._requested.values.get(_CLASS)):
-            return spec
-        return apply_settings(spec, {_CLASS: self.risk_class}, (_CLASS,))
+        return (
+            apply_settings(spec, {_CLASS: self.risk_class}, (_CLASS,))
+            if self.lowers_class
+            else spec
+        )
+
+    def list_assumed(self, revision: Revision) -> list[str] | None:
+        """Return the settings that a revision has from another model, or None if it has its own."""
+        record = self._find(revision)
+        return list(_pick(record.values, _OF_MODEL)) if record and record.is_assumed else None
 
     def list_policy_digests(self, revision: Revision) -> tuple[str, ...]:
         """Return the digests whose approvals cover a revision's settings, or none if unknown."""
@@ -73,9 +92,16 @@ class ApprovedSettings:
         digests = self.policy_digest if is_current else "", record.policy_digest if record else ""
         return tuple(dict.fromkeys(filter(None, digests)))
 
-    def admit(self, clearance: Clearance) -> None:
-        """Record the spec's settings for its model, if their clearance permits that."""
-        status = self._status
+    def admit(self, clearance: Clearance, *, was_approved: bool = False) -> None:
+        """Record the spec's settings for its model, if their clearance permits that.
+
+        `was_approved` is about the settings of stable that these replace.
+        """
+        status, name = self._status, self._wanted.name
+        if was_approved and clearance.may_promote:
+            self._former = RevisionSettingsStatus(
+                revision=name, policy_digest=self._records[name].policy_digest
+            )
         # The clearance rule keeps only a new model away from clients until testers sign off.
         is_new = self._wanted not in {
             status.stable,
@@ -101,7 +127,8 @@ class ApprovedSettings:
             is_admitted = clearance.is_approved if is_running else clearance.may_promote
             serving, rollout = own if is_admitted and not is_rejected else stable, own
         if self._wanted in status.promoted and self._wanted != status.stable and not is_rejected:
-            rollout = self._requested  # a rollback may use a faster strategy
+            # A rollback may use a faster strategy. Its start hands stable's gates to the follow-up.
+            rollout = self._requested if is_running else stable
         return (
             _pick(serving.values, set(SERVING_FIELDS) - {"outputs"})
             | _pick(stable.values, ("outputs",))
@@ -117,6 +144,7 @@ class ApprovedSettings:
         )
         return SettingsStatus(
             waiting=self.waiting,
+            former=self._former,
             risk_class=self.risk_class,
             in_effect=_dump(_pick(chosen, SERVING_FIELDS)) if chosen else "",
             outputs_by_revision=self._format_outputs(chosen.get("outputs")) if chosen else "",
@@ -125,6 +153,7 @@ class ApprovedSettings:
                 RevisionSettingsStatus(
                     revision=one.name,
                     policy_digest=record.policy_digest,
+                    assumed=record.is_assumed,
                     values=_dump(
                         record.values if one in current else _pick(record.values, _OF_MODEL)
                     ),
@@ -142,8 +171,8 @@ class ApprovedSettings:
         requested, is_wanted = self._requested, self._wanted == self._status.stable
         own = self._find(self._status.stable)
         if last is None:  # without a record, the model predates the policy or this version
-            return own or _Record(self.policy_digest if is_wanted else "", requested.values)
-        own = own or _Record("", last.values)
+            return own or requested._replace(is_assumed=not is_wanted)
+        own = own or last._replace(is_assumed=True)
         if not _is_whole(own):
             shared = _pick(last.values, set(GOVERNED_FIELDS) - set(_OF_MODEL))
             own = own._replace(values={**shared, **own.values})

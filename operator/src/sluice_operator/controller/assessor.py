@@ -7,7 +7,7 @@ from datetime import datetime
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.status import ReleaseStatus
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.clearance import Clearance, Effect
+from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.governance import LedgerState, PackageEvidence, assess
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, REFUSALS, find_self_validations
 from sluice_core.governance.assessment import Policy
@@ -71,6 +71,32 @@ class Assessor:
             for one in policy_digests or (self.policy_digest, *sorted(given))
         )
         return min(results, key=lambda one: (not one.is_approved, len(one.unmet)))
+
+    def assess_assumed(self, own: Clearance, fields: Sequence[str]) -> Clearance:
+        """Assess a stable model again whose settings come from the spec of another model."""
+        if own.is_approved or not (earlier := self.assess_served(own.digest, ())).is_approved:
+            return own
+        if not fields:
+            return earlier
+        message = (
+            f"its approvals may not cover its current {' and '.join(fields)}; apply the spec with"
+            " which it was approved, or approve it again"
+        )
+        unknown = Requirement(name="Settings", met=False, message=message, effect=Effect.HOLD)
+        return replace(
+            earlier, policy_digest=own.policy_digest, requirements=(*earlier.requirements, unknown)
+        )
+
+    def after(self, approvers: Iterable[Approval]) -> "Assessor":
+        """Return an assessor that ignores the approvals from before the first of these."""
+        first = min((one.at for one in approvers), default=None)
+        later = [
+            one
+            for one in self.approvals
+            if one.spec.decision in REFUSALS or not first or (one.created_at or first) >= first
+        ]
+        released = [one.model_copy(update={"approvals": ()}) for one in self.released]
+        return replace(self, approvals=later, released=released)
 
     def list_grants(self, stable: Clearance) -> list[ModelApproval]:
         """Return the decisions for the record of a release, in which a trainer's would count."""

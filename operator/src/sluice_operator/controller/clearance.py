@@ -125,14 +125,18 @@ class Clearances:
             read_evidence=lambda digest, replaces: self._objects.verify(
                 key[0], digest, policies, now, replaces=replaces
             ),
-            find_trainers=partial(self.audit.find_trainers, key) if self.audit else lambda _: (),
+            find_trainers=partial(self.audit.find_trainers, key)
+            if self.audit
+            else partial(_recall_trainers, known),
             find_audit_problem=partial(self._find_audit_problem, key),
         )
         desired, serving = _assess_models(assessor, settings, wanted, status.stable)
         trade_off = track_trade_off(known.trade_off, status, last.findings)
         desired, trade_off = assess_trade_off(assessor, trade_off, status, desired)
-        chosen, trainers = settings.choose(desired), assessor.find_trainers(wanted.digest)
-        shown = build_stable_status(serving, assessor.released) if serving else None
+        chosen = settings.choose(desired)
+        shown = serving and build_stable_status(
+            serving, assessor.released, _show_trainers(assessor, known, serving.digest)
+        )
         wait = {
             "declined": assessor.declined,
             "waiting_since": _find_wait_start(known, settings, now),
@@ -141,7 +145,7 @@ class Clearances:
             "stable": shown,
             "released": _record_release(assessor, serving, status),
             "refusals": list_refusals(approvals, wanted.digest),
-            "trainers": _show_trainers(trainers, known, wanted.digest),
+            "trainers": _show_trainers(assessor, known, wanted.digest),
             "settings": settings.to_status(chosen).model_copy(update=wait),
             "trade_off": trade_off,
             "rebinding": known.rebinding,
@@ -202,18 +206,27 @@ def _assess_models(
     assessor: Assessor, settings: ApprovedSettings, wanted: Revision, stable: Revision | None
 ) -> tuple[Clearance, Clearance | None]:
     """Return the clearances of the spec and of the stable model, and admit cleared settings."""
-    desired = serving = None
-    if stable != wanted:
+    serving = _assess_stable(assessor, settings, stable, wanted) if stable else None
+    # Approvals from before the class was raised were not given for lowering it.
+    fresh = assessor.after(serving.approvers) if serving and settings.lowers_class else assessor
+    if serving is None or stable != wanted:
         replaces = stable is not None and stable.digest != wanted.digest
-        settings.admit(desired := assessor.assess_new(wanted.digest, replaces=replaces))
-    elif settings.waiting:
-        settings.admit(desired := assessor.assess_change(wanted.digest))
-    if stable:
-        digests = settings.list_policy_digests(stable)
-        serving = assessor.assess_served(stable.digest, digests, "--stable" if desired else "")
-    desired = desired or serving
-    assert desired is not None
-    return desired, serving
+        settings.admit(desired := fresh.assess_new(wanted.digest, replaces=replaces))
+        return desired, serving
+    if not settings.waiting:
+        return serving, serving
+    desired = fresh.assess_change(wanted.digest)
+    settings.admit(desired, was_approved=serving.is_cleared and not serving.override)
+    return desired, serving if settings.waiting else desired
+
+
+def _assess_stable(
+    assessor: Assessor, settings: ApprovedSettings, stable: Revision, wanted: Revision
+) -> Clearance:
+    flags = "--stable" if stable != wanted or settings.waiting else ""
+    own = assessor.assess_served(stable.digest, settings.list_policy_digests(stable), flags)
+    assumed = settings.list_assumed(stable)
+    return own if assumed is None else assessor.assess_assumed(own, assumed)
 
 
 def _record_release(
@@ -224,11 +237,13 @@ def _record_release(
     return record_release(assessor.released, serving, assessor.list_grants(serving), status)
 
 
-def _show_trainers(
-    found: tuple[str, ...] | None, known: GovernanceStatus, digest: str
-) -> tuple[str, ...]:
-    if found is None:
-        return known.trainers if known.digest == digest else ()
+def _recall_trainers(known: GovernanceStatus, digest: str) -> tuple[str, ...]:
+    return next((one.trainers for one in (known, known.stable) if one and one.digest == digest), ())
+
+
+def _show_trainers(assessor: Assessor, known: GovernanceStatus, digest: str) -> tuple[str, ...]:
+    if (found := assessor.find_trainers(digest)) is None:
+        return _recall_trainers(known, digest)
     return GovernanceStatus(trainers=found[:MAX_TRAINERS]).trainers  # shortens long names
 
 

@@ -59,7 +59,7 @@ def build_governance_status(clearance: Clearance) -> GovernanceStatus:
 
 
 def build_stable_status(
-    clearance: Clearance, released: Sequence[ReleaseStatus]
+    clearance: Clearance, released: Sequence[ReleaseStatus], trainers: tuple[str, ...]
 ) -> StableClearanceStatus:
     """Return how the stable model stands."""
     shown = build_governance_status(clearance)
@@ -75,6 +75,7 @@ def build_stable_status(
         approvers=shown.approvers,
         expires=clearance.expires,
         override=shown.override,
+        trainers=trainers,
     )
 
 
@@ -227,6 +228,8 @@ def build_approved_condition(
         rest = "" if is_stable and not waiting else f". The desired model: {message}"
         message = f"the stable model serves without clearance: {stable.message}{rest}"
         holds, reason = False, f"Stable{stable.state}"
+    elif stable and stable.state == StableState.UNKNOWN and holds:
+        holds, reason, message = None, "StableUnknown", f"the stable model: {stable.message}"
     elif stable and stable.state == StableState.OVERRIDDEN and holds:
         reason, message = "Overridden", stable.message
     return Condition(type=APPROVED, status=holds, reason=reason, message=message)

@@ -168,6 +168,7 @@ class ObjectMemory(Memory):
             state.headline = ()  # makes the next pass run soon and retry
         else:
             state.saved, state.headline, state.shown_at = status, headline, done.seen.now
+            state.is_pruned = self._has_new_settings()
 
     def _is_due(self, done: ReconcileResult, now: datetime) -> bool:
         """Return whether the periodic write of counts and messages is due."""

@@ -217,6 +217,8 @@ class DeploymentState:
     """
     failure: EngineFailure = NO_FAILURE
     """What kept the engine from acting in the last pass."""
+    is_pruned: bool = False
+    """Whether an outdated CRD has dropped the approved settings from the last status write."""
     limit: str = ""
     """The last reported reason why fewer replicas run than requested."""
     next_pass: datetime | None = None
@@ -248,6 +250,12 @@ class DeploymentState:
         """Why the deployment cannot reach its desired state."""
         if self.wanted is not None and self.wanted.template_error:
             return StallReason(reason="TemplateUnmet", message=self.wanted.template_error)
+        if self.is_pruned:
+            message = (
+                "the ModelDeployment CRD is outdated, so changed settings are not held for"
+                " approval; upgrade the CRDs"
+            )
+            return StallReason(reason="OutdatedCRD", message=message)
         if self.external.alias_error and not self.failure.text:
             return StallReason(reason="AliasUnresolved", message=self.external.alias_error)
         for one in () if self.failure.text else self.external.conditions:

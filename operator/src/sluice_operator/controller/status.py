@@ -62,7 +62,8 @@ class StatusView:
     def conditions(self) -> tuple[Condition, ...]:
         """Conditions of the ModelDeployment."""
         conditions = build_conditions(self.spec, self.status, self.seen.serving, self.seen.now)
-        if is_between_attempts(self.spec, self.status):  # or GitOps tools would report an outcome
+        # Otherwise, GitOps tools would report an outcome.
+        if is_between_attempts(self.spec, self.status) or self._held_fields:
             conditions = tuple(
                 replace(one, status=True) if one.type == "Reconciling" else one
                 for one in conditions
@@ -85,6 +86,11 @@ class StatusView:
         return {gate.name: gate_to_dict(gate, gates.get(gate.name)) for gate in self.spec.gates}
 
     @property
+    def _held_fields(self) -> tuple[str, ...]:
+        governance = self.external.governance
+        return governance.settings.waiting if governance and governance.settings else ()
+
+    @property
     def urgent_fields(self) -> tuple[object, ...]:
         """The fields whose change triggers a write: conditions, observed traffic and failures."""
         facts = tuple((one.type, one.status, one.reason) for one in self.conditions)
@@ -104,8 +110,7 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
-        governance = self.external.governance
-        if governance and governance.settings and (waiting := governance.settings.waiting):
+        if (waiting := self._held_fields) and not self.stall.reason:
             message = format_message(f"{message}; {format_waiting_change(waiting)}")
         gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)

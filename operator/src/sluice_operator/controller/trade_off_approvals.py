@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from sluice_core.api.status import TradeOffStatus
 from sluice_core.clearance import Clearance
-from sluice_core.governance.approvals import needs_approvals
+from sluice_core.governance.assessment import needs_approvals
 from sluice_core.governance.policy_digest import hash_json
 
 from sluice_operator.controller.assessor import Assessor
@@ -40,7 +40,7 @@ def assess_trade_off(
     assessor: Assessor, found: TradeOffStatus | None, status: Status, desired: Clearance
 ) -> tuple[Clearance, TradeOffStatus | None]:
     """Return the clearance with the findings that may be accepted, and their status."""
-    if desired.risk_class and not needs_approvals(one.name for one in desired.requirements):
+    if not needs_approvals(one.name for one in desired.requirements):
         return desired, None
     desired = replace(desired, approved_trade_offs=())
     if found is None:

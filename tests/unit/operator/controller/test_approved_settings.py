@@ -132,3 +132,48 @@ def test_approvals_of_version_0_2_stay_valid_for_the_stream_at_the_upgrade(world
         world.deploy("v1", outputs=FLAG, **other)
         world.run(2)
         assert read_shared(world)["stream"]["labels"] == "labels"
+
+
+def test_nothing_holds_the_return_to_the_previous_settings(world):
+    world.release("v1", outputs=ALWAYS_ONE)
+    world.decide("v1", VALIDATOR, "Validator", "Revoke")
+    assert outputs_of(world, "v1") == ALWAYS_ONE
+    world.govern(freezes=[{"from": "2000-01-01T00:00:00Z", "until": "2100-01-01T00:00:00Z"}])
+    for outputs in (FLAG, ALWAYS_ONE):
+        world.deploy("v1", outputs=outputs)
+        assert outputs_of(world, "v1") == FLAG
+    assert world.condition("Reconciling")["status"] == "True"
+
+
+def test_approvals_from_before_a_raised_class_do_not_lower_it(world):
+    world.govern(minimumClass="Low")
+    world.release("v1", governance=GOVERNANCE | {"riskClass": "Medium"})
+    world.deploy("v1", outputs=FLAG)
+    world.run(5)
+    assert world.governance["settings"]["riskClass"] == "Medium"
+
+
+@pytest.mark.parametrize(("version", "state"), [("v1", "Lapsed"), ("v2", "Unknown")])
+def test_outputs_that_version_0_2_did_not_hold_are_reported_and_can_be_reverted(
+    world, version, state
+):
+    status = world.status
+    del status["governance"]["settings"]
+    world.deploy(version, outputs=ALWAYS_ONE, stream=STREAM)
+    world.memory.paint(MODEL_DEPLOYMENT, *KEY, status)
+    world.start()
+    assert (outputs_of(world, "v1"), world.governance["stable"]["state"]) == (ALWAYS_ONE, state)
+    world.deploy("v1", outputs=FLAG, stream=STREAM)
+    assert (outputs_of(world, "v1"), world.condition()["reason"]) == (FLAG, "Approved")
+
+
+def test_a_crd_that_drops_the_settings_is_reported(world, monkeypatch):
+    write = world.memory.replace_status
+
+    def prune(kind, body):
+        body["status"].get("governance", {}).pop("settings", None)
+        return write(kind, body)
+
+    monkeypatch.setattr(world.memory, "replace_status", prune)
+    world.deploy("v1", outputs=ALWAYS_ONE)
+    world.until(lambda: world.condition("Stalled")["reason"] == "OutdatedCRD", within=400)

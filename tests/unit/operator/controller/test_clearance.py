@@ -15,6 +15,7 @@ from sluice_kube.resources import (
     GOVERNANCE_POLICY,
     MODEL_APPROVAL,
     MODEL_ATTESTATION,
+    MODEL_DEPLOYMENT,
     ROLLOUT_ACTION,
 )
 from sluice_operator.controller.metrics import Deployments
@@ -23,7 +24,7 @@ from sluice_operator.rollout.decide import decide
 from sluice_operator.simulation.behaviour import Behaviour
 from support.admission.objects import template
 from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
-from support.operator.world import NAMESPACE
+from support.operator.world import KEY, NAMESPACE
 from support.rollout.clearance import (
     ONLY_APPROVALS,
     OWNER,
@@ -274,7 +275,11 @@ def test_a_backup_at_the_moment_of_a_promotion_keeps_the_model_cleared(world, st
         world.approve("v2")
     else:
         world.decide("v2", OWNER, None, "Override", expires=later(world, 600))
+    since = world.memory.version
     world.until(lambda: world.stable == "v2")
+    written = (one.body["status"] for one in world.memory.changes(MODEL_DEPLOYMENT, since))
+    promotion = next(one for one in written if one["stable"]["digest"] == digest_of("v2"))
+    world.memory.paint(MODEL_DEPLOYMENT, *KEY, promotion)
     assert world.governance["stable"]["digest"] == digest_of("v1")
     lose_approvals(world, after=0)
     stable = world.governance["stable"]

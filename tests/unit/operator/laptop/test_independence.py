@@ -5,7 +5,9 @@ from datetime import timedelta
 import pytest
 import sluice
 from sluice.services.installation.target import Target
+from sluice.services.predict.clearance import require_clearance
 from sluice_cli.main import app
+from sluice_components.predict.errors import UnapprovedModelError
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY
@@ -87,6 +89,8 @@ def test_the_trainer_counts_as_the_owner_but_not_as_the_validator(laptop):
     laptop.pass_time(timedelta(hours=2))
     laptop.restart()
     assert read_governance(laptop.run(2))["stable"]["state"] == "Lapsed"
+    with pytest.raises(UnapprovedModelError):
+        require_clearance(Target(home=laptop.home.root), laptop.home.rollouts.find(NAME))
 
 
 def test_a_model_that_its_trainer_has_validated_keeps_serving_as_an_exception(laptop):
@@ -171,8 +175,11 @@ def test_a_trade_off_needs_the_approvals_of_the_model_on_every_path(laptop):
     assert connect(laptop.until_stable("2").run(2)).rollout(NAME).replay()
 
 
-def test_a_retry_does_not_avoid_the_approvals_of_a_trade_off(laptop):
+def test_a_policy_conflict_or_a_retry_does_not_avoid_the_approvals_of_a_trade_off(laptop):
     candidate = run_shadow(laptop, build_pairs(threshold=0.3)).status.candidate
+    laptop.home.objects.put(GOVERNANCE_POLICY, policy_body("another", minimumClass="Low"))
+    assert act(laptop, ActionVerb.ACCEPT, candidate) == "Ignored"
+    laptop.home.objects.delete(GOVERNANCE_POLICY, "", "another")
     assert act(laptop, ActionVerb.ABORT, candidate) == "Done"
     assert connect(laptop.until(Phase.ROLLED_BACK)).approvals() == []
     act(laptop, ActionVerb.RETRY, candidate)
@@ -186,3 +193,14 @@ def test_keeping_a_model_that_late_labels_contradict_needs_its_approvals(laptop)
     approve_trade_off(laptop, "owner", OWNER)
     approve_trade_off(laptop, "validator", VALIDATOR)
     assert act(laptop, ActionVerb.ACCEPT, stable) == "Done"
+
+
+def test_a_rollback_hides_no_finding_of_late_labels(laptop):
+    run_shadow(laptop, build_pairs(is_corrected=True)).until(Phase.HEALTHY)
+    approved = laptop.home.wanted(NAME)
+    laptop.deploy("1", suspend=True).run(3).home.apply(approved)
+    laptop.until_stable("2").pass_time(2 * LATE)
+    assert laptop.run(6).status.follow_up.overturned
+    for version in "12":
+        laptop.deploy(version, strategy={"type": "Immediate"}).until_stable(version).run(2)
+    assert ("OverturnedModelReturned", "") in list_exceptions(laptop)

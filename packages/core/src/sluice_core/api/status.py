@@ -476,6 +476,9 @@ class StableState(StrEnum):
     UNKNOWN = "Unknown"
 
 
+MAX_TRAINERS = 64
+
+
 class StableClearanceStatus(StatusModel):
     """How the stable model stands against the GovernancePolicy."""
 
@@ -494,6 +497,8 @@ class StableClearanceStatus(StatusModel):
     """When the first of those approvals, or the override, expires."""
     override: ApprovalStatus | None = None
     """The emergency override that is in effect."""
+    trainers: tuple[Line, ...] = Field(default=(), max_length=MAX_TRAINERS)
+    """The people who trained or imported the model, according to the audit log."""
 
 
 MAX_RELEASE_APPROVALS = 64
@@ -529,7 +534,9 @@ class RevisionSettingsStatus(StatusModel):
     revision: Word = ""
     """Name of the revision."""
     policy_digest: Word = ""
-    """Digest of the rollout policy that they belong to, if it is known."""
+    """Digest of the rollout policy that they belong to."""
+    assumed: bool = False
+    """Whether they come from another model's spec, because this revision predates the records."""
     values: JsonText = "{}"
     """The values by field, as JSON. A former stable revision keeps `outputs` and `fallback`."""
 
@@ -553,13 +560,15 @@ class SettingsStatus(StatusModel):
     """The revision that was stable when these settings were chosen."""
     revisions: tuple[RevisionSettingsStatus, ...] = Field(default=(), max_length=64)
     """The settings of each revision that runs or can return."""
+    former: RevisionSettingsStatus | None = None
+    """The approved settings of stable before their last change. Nothing holds a return to them."""
 
 
 class RebindingStatus(StatusModel):
     """Approvals from version 0.2.0, whose policy digest covered fewer fields."""
 
-    policy_digest: Word = ""
-    """The digest that the same spec had after the upgrade, under which they count."""
+    later_fields: Word = ""
+    """Digest of the other fields at the upgrade. The approvals count only for those values."""
     approvals: tuple[Line, ...] = Field(default=(), max_length=256)
     """Their names."""
 
@@ -585,7 +594,6 @@ class TradeOffStatus(StatusModel):
     """The emergency override that is in effect."""
 
 
-MAX_TRAINERS = 64
 MAX_REFUSALS = 200
 """Rejections and revocations in the status of one deployment."""
 

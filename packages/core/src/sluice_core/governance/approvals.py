@@ -23,11 +23,6 @@ _MAX_REASON = 200
 _Seat = tuple[ApprovalRole, int]
 
 
-def needs_approvals(requirements: Iterable[str]) -> bool:
-    """Return whether one of these requirements is an approval by a person."""
-    return not (APPROVAL_REQUIREMENTS - {NO_REJECTION}).isdisjoint(requirements)
-
-
 def identify_person(name: str) -> str:
     """Return one form for the names that differ only in letter case or surrounding spaces."""
     return unicodedata.normalize("NFKC", name).strip().casefold()

@@ -9,7 +9,7 @@ from sluice_core.api.approval import ModelApproval
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance, Effect, Requirement
-from sluice_core.governance.approvals import Decisions
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION, Decisions
 from sluice_core.governance.checks import (
     check_freeze,
     check_ledger,
@@ -27,6 +27,12 @@ POLICY_CONFLICT, POLICY_UNREADABLE = "PolicyConflict", "PolicyUnreadable"
 def select_policies(policies: Iterable[Policy], namespace: str) -> tuple[Policy, ...]:
     """Return the policies that govern a namespace or may do so, sorted by name."""
     return tuple(sorted((one for one in policies if _matches(one, namespace)), key=_get_name))
+
+
+def needs_approvals(requirements: Iterable[str]) -> bool:
+    """Return whether these requirements include an approval, or the policy is unknown."""
+    names = (APPROVAL_REQUIREMENTS - {NO_REJECTION}) | {POLICY_CONFLICT, POLICY_UNREADABLE}
+    return not names.isdisjoint(requirements)
 
 
 def assess(  # noqa: PLR0913 - independent facts, which every caller must supply

@@ -5,14 +5,14 @@ import json
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.governance.fields import FIELDS, GOVERNED_FIELDS, Influence
 from sluice_core.governance.settings import select_settings, sort_gates
 
 
-def compute_policy_digest(spec: Spec, *, is_legacy: bool = False) -> str:
+def compute_policy_digest(spec: Spec) -> str:
     """Return the digest of the fields that decide how a model is judged and what responds.
 
-    The spec must have its templates merged. Defaults are applied here. The legacy digest is that of
-    version 0.2.0, which differs only for a spec with a stream or without a monitor.
+    The spec must have its templates merged. Defaults are applied here.
     """
     bound = sort_gates(select_settings(apply_defaults(spec).to_dict()))
     bound |= {
@@ -20,7 +20,20 @@ def compute_policy_digest(spec: Spec, *, is_legacy: bool = False) -> str:
         "purpose": bound.pop("governance.purpose", ""),
         "riskClass": bound.pop("governance.riskClass", ""),
     }
-    return hash_json({key: one for key, one in bound.items() if not (is_legacy and "." in key)})
+    sections = hash_json({key: one for key, one in bound.items() if "." not in key})
+    return extend_digest(sections, digest_later_fields(spec))
+
+
+def digest_later_fields(spec: Spec) -> str:
+    """Return the digest of the settings that version 0.2.0 did not cover, or "" if none is set."""
+    paths = (one for one in GOVERNED_FIELDS if "." in one and FIELDS[one] is not Influence.SCOPE)
+    settings = select_settings(spec.to_dict(), paths)
+    return hash_json(settings) if settings else ""
+
+
+def extend_digest(digest: str, later_fields: str) -> str:
+    """Combine a policy digest of version 0.2.0 with the result of `digest_later_fields`."""
+    return hash_json([digest, later_fields]) if later_fields else digest
 
 
 def hash_json(value: object) -> str:

@@ -37,7 +37,12 @@ def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
     for history in trail.histories.values():
         for find in (_list_waivers, _list_immediate, _list_unapproved, _list_lowered_classes):
             found += find(history)
-        for find in (_list_ungoverned, _list_self_validations, _list_unapproved_settings):
+        for find in (
+            _list_ungoverned,
+            _list_self_validations,
+            _list_unapproved_settings,
+            _list_returns,
+        ):
             found += find(history)
     return sorted(found, key=lambda one: (one.time, one.entry))
 
@@ -109,6 +114,22 @@ def _list_unapproved_settings(history: DeploymentHistory) -> Iterator[RecordedEx
             model = history.find_model(assessed["stable"]["digest"])
             reason = f"A change to {changed} took effect without approval"
             yield _build(entry, "UnapprovedSettings", model or {}, reason)
+
+
+def _list_returns(history: DeploymentHistory) -> Iterator[RecordedException]:
+    """Yield each return of a model that had left with an unapproved finding of late labels."""
+    is_overturned, last = dict[str, bool](), ""
+    for entry in history.select(AuditKind.CLEARANCE):
+        if not (digest := (entry.data.get("stable") or {}).get("digest")):
+            continue
+        if digest != last and is_overturned.get(digest):
+            reason = "The model became stable again, although late labels had contradicted it"
+            yield _build(entry, "OverturnedModelReturned", history.find_model(digest), reason)
+        found = entry.data.get("tradeOff", {})
+        is_overturned[last := digest] = (found.get("digest"), found.get("state")) == (
+            digest,
+            "Waiting",
+        )
 
 
 def _find_stable(history: DeploymentHistory, entry: AuditEntry) -> Mapping[str, Any] | None:

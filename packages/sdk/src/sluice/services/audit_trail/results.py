@@ -194,7 +194,7 @@ class RecordedException:
     Attributes:
         kind: `Override`, `SkipStep`, `PromoteFull`, `Promote`, `Accept`, `UnknownAction`,
             `ImmediatePromotion`, `UnapprovedStable`, `UnapprovedSettings`, `TrainerValidated`,
-            `ReleasedWithoutPolicy`, `ClassLowered` or `PolicyRemoved`.
+            `OverturnedModelReturned`, `ReleasedWithoutPolicy`, `ClassLowered` or `PolicyRemoved`.
     """
 
     time: datetime

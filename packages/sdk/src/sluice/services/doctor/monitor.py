@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.controller.permission import Permission
+from sluice_core.governance.settings import read_serving_spec
 from sluice_core.text import format_count
 from sluice_kube.resources import LEASE, MODEL_DEPLOYMENT, MODEL_MONITOR, namespace_of
 from sluice_monitor.server.rbac import PERMISSIONS, RETRAINING_PERMISSIONS
@@ -97,7 +98,7 @@ def _check_findings(
 
 
 def _find_problem(deployment: Plain, status: Plain, installation: Installation) -> str:
-    if not (deployment["spec"].get("monitor") or {}).get("enabled", True):
+    if not (read_serving_spec(deployment).get("monitor") or {}).get("enabled", True):
         return ""
     if not (checked_at := status.get("checkedAt")):
         is_new = installation.is_new(deployment["metadata"].get("creationTimestamp"))

@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from sluice_core.governance.settings import read_serving_spec
 from sluice_ledger.mentions import is_distinctive
 
 from sluice.services.erasure.free_text.audit_log import erase_audit_log
@@ -85,5 +86,6 @@ def _list_topics(target: Target) -> list[str]:
     bodies = []
     with suppress(*KNOWN_ERRORS):
         bodies = choose_installation(target).list_deployments()
-    streams = [(one.get("spec") or {}).get("stream") or {} for one in bodies]
+    specs = (spec for one in bodies for spec in (one.get("spec") or {}, read_serving_spec(one)))
+    streams = [spec.get("stream") or {} for spec in specs]
     return sorted({one[role] for one in streams for role in _TOPICS if one.get(role)})

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from sluice_components.materialize.relocation import relocate
 from sluice_components.materialize.views import OnlineView
-from sluice_core.governance.approvals import needs_approvals
+from sluice_core.governance.assessment import needs_approvals
 from sluice_core.governance.settings import read_serving_spec
 from sluice_features.errors import FeatureError
 from sluice_features.online import OnlineStore, ViewStatus
@@ -64,7 +64,7 @@ def review_fill(
 def _require_approval(body: Object, view: OnlineView, current: str) -> None:
     governance = (body.get("status") or {}).get("governance") or {}
     names = (one["name"] for one in governance.get("requirements", ()))
-    if not governance or (governance["riskClass"] and not needs_approvals(names)):
+    if not needs_approvals(names):
         return
     entries = [{"view": view.spec.name, "source": one} for one in (current, view.address)]
     if entries[1] not in read_serving_spec(body).get("governance", {}).get("featureSources", ()):

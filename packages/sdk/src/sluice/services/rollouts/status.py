@@ -144,6 +144,8 @@ def is_rejected(view: RolloutView) -> bool:
 
 
 def _is_reconciling(view: RolloutView) -> bool:
+    if view.get("governance", {}).get("changes"):  # they must not prolong a wait for a rollback
+        return False
     return any(one["type"] == "Reconciling" and one["status"] for one in view.get("conditions", ()))
 
 
