@@ -349,6 +349,30 @@ def test_with_network_policies_only_the_front_reaches_the_console(stack, console
     kubectl("delete", "pod", stranger.name, like_front.name, *IN_PRODUCTION, "--wait=false")
 
 
+def test_changed_outputs_reach_clients_only_after_all_approvals(
+    stages, production, logins, gateway
+):
+    body = request_of(PLAN)
+
+    def predict(**more: str) -> str:
+        answer = gateway.post(f"/v2/models/{MODEL}/infer", json=body | more)
+        assert answer.is_success, answer.text
+        return str(int(answer.json()["outputs"][0]["data"][0]))
+
+    own = predict()
+    other = {"0": "1", "1": "0"}[own]
+    change = json.dumps({"spec": {"outputs": {"classes": [other], "action": "Replace"}}})
+    kubectl("patch", "modeldeployment", MODEL, "--type=merge", "-p", change, *IN_PRODUCTION)
+    await_unmet(production, "OwnerApproval", "ValidatorApproval", "TesterApproval", "TwoPeople")
+    for role in ROLES:
+        assert predict() == own
+        approve(stages, logins[role], role)
+    eventually(lambda: predict() == other, within=120, every=0.5)
+    assert predict(id="replaced") == other
+    trace = eventually(lambda: stages.read("audit", "request", "replaced", *IN_PRODUCTION), 60, 1.0)
+    assert list(trace["predictions"][0]["replaced"]) == [other]
+
+
 def test_an_erased_user_cannot_be_traced_and_the_log_still_verifies(stack, stages) -> None:
     query = "SELECT count(*) FROM prediction WHERE request_id = 'traced'"
     assert stack.query_ledger(query) == ["1"]

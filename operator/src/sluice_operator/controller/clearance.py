@@ -134,9 +134,10 @@ class Clearances:
         trade_off = track_trade_off(known.trade_off, status, last.findings)
         desired, trade_off = assess_trade_off(assessor, trade_off, status, desired)
         chosen = settings.choose(desired)
-        shown = serving and build_stable_status(
-            serving, assessor.released, _show_trainers(assessor, known, serving.digest)
-        )
+        shown = None
+        if serving:
+            trainers = _show_trainers(assessor, known, serving.digest)
+            shown = build_stable_status(serving, assessor.released, trainers)
         wait = {
             "declined": assessor.declined,
             "waiting_since": _find_wait_start(known, settings, now),
