@@ -108,8 +108,8 @@ def test_apply_attaches_the_evidence_and_two_people_release_the_model(site, mode
     for line in ("approvals", "rollout list", f"rollout get {NAME}"):
         assert f"sluice approvals {NAME} --home" in site.run(line).stdout
 
-    shown = site.run(f"approvals {NAME}").stdout.splitlines()
-    commands = [line.partition(": sluice ")[2] for line in shown if line.startswith("to approve")]
+    shown = site.run(f"approvals {NAME}").stdout.rpartition("  sluice ")[2].replace("\\\n", "")
+    commands = [shown, shown.replace("owner", "validator", 1)]
     assert site.run(f"{commands[0]} --as {OWNER}").returncode == 0
     twice = site.run(f"{commands[1]} --as {OWNER}")
     assert "does not count" in twice.stderr

@@ -50,6 +50,29 @@ def test_a_page_has_the_main_action_of_its_state(tmp_path, name, actions, text):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "facts"),
+    [
+        ("stopped", ["errors Waiting"]),
+        ("preview", ["x-sluice-user: ", "Testers: "]),
+        ("rollback", ["-17.1 points"]),
+        ("decay", ["are affected now"]),
+        ("approval", ["churn/1 keeps serving", "gap in false_positive_rate", "worsened from"]),
+        ("trade-off", ["recall from", "precision from"]),
+    ],
+)
+def test_the_terminal_and_the_console_show_the_same_facts(tmp_path, name, facts):
+    with enter(name, tmp_path) as (laptop, console):
+        page = console.read(SITUATIONS[name].page)["content"]
+        words = [*SITUATIONS[name].command.split(), "--home", str(laptop.home.root)]
+        terminal = " ".join(CliRunner().invoke(app, words).stdout.split())
+    assert terminal.count("Next:") == 1
+    for fact in facts:
+        assert fact in page
+        assert fact in terminal
+
+
+@pytest.mark.slow
 def test_a_preview_offers_its_sign_off_form(tmp_path):
     with enter("preview", tmp_path) as (_, console):
         assert console.read(ADDRESS).main_actions == ["Sign off as tester"]
@@ -98,7 +121,8 @@ def test_approvers_see_that_a_model_was_proven_harmful(tmp_path):
         text, data = (CliRunner().invoke(app, words + more).stdout for more in ([], ["-o", "json"]))
     assert page["conclusion"].startswith("churn/2 was proven harmful in attempt 2.")
     assert page.main_actions == ["Reject"]
-    assert "Do not approve" in text
+    assert "approvals are still valid" in page["conclusion"]
+    assert "sluice reject churn" in text.partition("Next:")[2]
     assert [(one["attempt"], one["isHarm"]) for one in json.loads(data)["verdicts"]] == [(2, True)]
 
 

@@ -2,31 +2,36 @@
 
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
 import typer
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.approvals.comparison import describe_differences
+from sluice.services.approvals.comparison import describe_differences, list_group_losses
 from sluice.services.approvals.decisions import Intent, check_digests, check_intent, record_decision
 from sluice.services.approvals.requests import list_requests, read_request
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult, format_time
+from sluice.services.approvals.sheet import Sheet
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.text import to_one_line
+from sluice.services.messages.wrapping import wrap_text
+from sluice.services.rollouts.next_action import NextAction
 
 from sluice_cli.options import Output
 from sluice_cli.output import (
     TitledPanel,
     console,
     err_console,
+    get_width,
     print_json,
     print_text,
     print_warning,
     render_table,
 )
-
-_ROLES = {f"{role}Approval": role.lower() for role in ("Owner", "Validator", "Tester")}
+from sluice_cli.rollout_summary import format_action
 
 
 class Selection(NamedTuple):
@@ -61,40 +66,49 @@ def show_waiting(target: Target, output: Output) -> None:
 
 
 def show_request(target: Target, name: str, output: Output, *, stable: bool) -> None:
-    """Print one model's evidence and conditions, and the commands that approve exactly it."""
+    """Print one model's evidence and conditions, and the command that decides on exactly it."""
     request = read_request(target, name, DEFAULT_WORKSPACE, stable=stable)
     if output is Output.JSON:
         print_json(request.to_dict())
         return
     console.print(_render_request(request))
+    sheet = Sheet(target, name, stable=stable)
+    for model in sheet.list_unattached() if sheet.stable else ():
+        with suppress(*KNOWN_ERRORS):  # the notes report a missing evaluation
+            sheet.load(model)
+    for text, style in _list_conclusions(request, sheet):
+        if text:
+            console.print(Text(wrap_text(to_one_line(text), get_width()), style), soft_wrap=True)
+    if action := _choose_action(request, sheet):
+        advice = format_action(target, action, get_width())
+        console.print(Text(f"\n{advice}", "bold"), soft_wrap=True)
+
+
+def _list_conclusions(request: ApprovalRequest, sheet: Sheet) -> Iterator[tuple[str, str]]:
+    """Yield texts with their styles. They follow the evidence, so that they stay on the screen."""
+    tone, headline = sheet.conclude()
+    yield headline, "bold red" if tone == "bad" else "bold"
     if request.harm:
-        _advise_on_harm(target, request, request.harm.attempt)
-        return
+        yield f"{request.harm.summary} {sheet.rejection_advice}", ""
+    yield sheet.serving, ""
+    if not request.harm:
+        yield describe_differences(request), ""
+        yield from ((one, "yellow") for one in list_group_losses(*sheet.evaluations))
+
+
+def _choose_action(request: ApprovalRequest, sheet: Sheet) -> NextAction | None:
+    name = request.deployment
+    if due := sheet.due_choices:
+        text = "reject it to block its release" if request.harm else "if you agree, approve it"
+        others = " or ".join(f"`--role {one.role}`" for one in due[1:])
+        text += f" (in another role, use {others})" if others else ""
+        return NextAction(text, due[0].list_words(request))
+    if request.harm:
+        attempt = str(request.harm.attempt)
+        return NextAction("see the evidence", ("rollout", "explain", name, "--attempt", attempt))
     if request.trade_offs and not request.unmet:
-        _advise_on_trade_off(target, request)
-    if differences := describe_differences(request):
-        console.print(Text(differences))
-    digests = ("--digest", request.digest, "--policy-digest", request.policy_digest)
-    for role in (
-        _ROLES[one.name] for one in request.unmet if one.name in _ROLES and request.digest
-    ):
-        words = ("--role", role, "--reason", "TEXT", *_select_stable(request), *digests)
-        print_text(f"to approve as {role}: {target.format_command('approve', name, *words)}")
-
-
-def _advise_on_trade_off(target: Target, request: ApprovalRequest) -> None:
-    print_text(f"to continue: {target.format_command('rollout', 'accept', request.deployment)}")
-
-
-def _advise_on_harm(target: Target, request: ApprovalRequest, attempt: int) -> None:
-    warning = f"Do not approve {request.model.uri}: it was proven harmful in attempt {attempt}."
-    console.print(Text(warning, style="bold red"))
-    name, reject = request.deployment, ("--role", "ROLE", "--reason", "TEXT")
-    for purpose, words in (
-        ("to see why", ("rollout", "explain", name, "--attempt", str(attempt))),
-        ("to reject it", ("reject", name, *reject, *_select_stable(request))),
-    ):
-        print_text(f"{purpose}: {target.format_command(*words)}")
+        return NextAction("accept the trade-off", ("rollout", "accept", name))
+    return None
 
 
 def _select_stable(request: ApprovalRequest) -> tuple[str, ...]:
@@ -118,7 +132,8 @@ def decide(target: Target, selection: Selection, intent: Intent, output: Output)
     else:
         _print_result(request, result)
         if request.trade_offs and result.counted and not result.unmet:
-            _advise_on_trade_off(target, request)
+            command = target.format_command("rollout", "accept", request.deployment)
+            print_text(f"to continue: {command}")
 
 
 def _confirm(request: ApprovalRequest, intent: Intent) -> None:

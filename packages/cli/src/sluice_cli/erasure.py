@@ -93,7 +93,9 @@ def _print_receipt(
             write(f"  {'':{width}}  {line}")
     if unknown:
         more = f" and {len(unknown) - _MAX_SHOWN:,} more" if len(unknown) > _MAX_SHOWN else ""
-        print_progress(f"Unknown, check the spelling: {', '.join(unknown[:_MAX_SHOWN])}{more}")
+        is_searched = all(one.is_searched for one in receipt.stores)
+        title = "Unknown, check the spelling" if is_searched else "Not found in the searched places"
+        print_progress(f"{title}: {', '.join(unknown[:_MAX_SHOWN])}{more}")
     write("Not reached:")
     for place in receipt.unreached:
         write(f"  {place}")

@@ -83,7 +83,7 @@ def _list_revisions(view: RolloutView) -> Iterator[str]:
         facts = (
             "traffic unknown" if weight is None else f"{weight}% of the traffic",
             f"{desired}% desired" if weight not in {None, desired} else "",
-            f"copies of {mirror}%" if mirror else "",
+            f"{mirror}% mirrored to it" if mirror else "",
             "" if name in view["ready"] else "not ready",
         )
         yield f"{role}: {view['modelNames'][name]} ({name}), {', '.join(filter(None, facts))}"

@@ -9,6 +9,7 @@ from rich.text import Text
 from sluice.services.installation.target import Target
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
+from sluice.services.overview.summary import summarize_with_incidents
 from sluice.services.rollouts.actions import ActionResult
 from sluice.services.rollouts.next_action import WAIT
 from sluice.services.rollouts.progress_log import ProgressLog
@@ -36,7 +37,11 @@ from sluice_cli.output import (
     print_text,
     print_warning,
 )
-from sluice_cli.rollout_summary import choose_style, format_action, render_summary
+from sluice_cli.rollout_summary import (
+    choose_style,
+    format_action,
+    render_summary,
+)
 from sluice_cli.rollout_view import render_rollout
 
 PROMOTED, ROLLED_BACK, UNDECIDED = 0, 2, 3
@@ -70,7 +75,7 @@ def show_all(target: Target, output: Output) -> None:
         return
     incidents = read_open_incidents(rollouts)
     found = [
-        (one.view, summarize_rollout(one, incidents.get(one.view["name"], ())))
+        (one.view, summarize_with_incidents(one, incidents.get(one.view["name"], ())))
         for one in snapshots
         if "status" in one.body
     ]
@@ -119,7 +124,7 @@ def _print_rollout(
     target: Target, latest: Snapshot, *, verbose: bool, has_incidents: bool = True
 ) -> None:
     incidents = read_open_incidents(open_rollouts(target)) if has_incidents else {}
-    summary = summarize_rollout(latest, incidents.get(latest.view["name"], ()))
+    summary = summarize_with_incidents(latest, incidents.get(latest.view["name"], ()))
     console.print(render_summary(target, latest.view, summary, get_width()), soft_wrap=True)
     if verbose:
         console.print("", render_rollout(latest.view | ({} if summary.gates else {"gates": []})))

@@ -127,7 +127,7 @@ if (interval) {
   toggle.hidden = false;
   toggle.addEventListener("click", () => {
     state.paused = !state.paused;
-    toggle.textContent = state.paused ? "Resume updates" : "Pause updates";
+    toggle.textContent = state.paused ? "Auto-refresh: off" : "Auto-refresh: on";
   });
 }
 

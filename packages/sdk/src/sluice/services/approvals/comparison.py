@@ -5,6 +5,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from heapq import nlargest
 from typing import Any, Final, NamedTuple
 
 from sluice_base.masking import hide_passwords
@@ -15,6 +16,7 @@ from sluice_core.governance.evidence import METRICS, read_package_files
 from sluice_core.model_name import format_model
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
+from sluice_core.text import format_count
 from sluice_package.layout import LINEAGE
 
 from sluice.services.approvals.results import HOLDOUT, ApprovalRequest
@@ -37,6 +39,8 @@ MIN_CHANGE: Final = 0.01
 """A change matters from this share of the value, or of a score's distance from 1 if less."""
 MIN_SCORE_CHANGE: Final = 1e-4
 """A score, whose best value is 1, must also change by this much."""
+MIN_GAP_GROWTH: Final = 0.02
+"""A summary omits a fairness gap that has grown by less."""
 
 
 class Estimate(NamedTuple):
@@ -187,6 +191,30 @@ def describe_differences(request: ApprovalRequest) -> str:
     if request.model.facts.get(HOLDOUT) != request.stable.facts.get(HOLDOUT):
         result += ", but on a different hold-out set"
     return f"Compared with {stable}, {model} scores {result}." if pairs else ""
+
+
+def list_group_losses(model: Evaluation, stable: Evaluation) -> Iterator[str]:
+    """Yield the two fairness gaps that grew most, and the group that lost most."""
+    protected = compare_slices(model.protected, stable.protected)
+    gaps = [
+        (one.change, f"The fairness gap in {one.name} by {table.column} grew {_format_move(one)}.")
+        for table in protected
+        for one in table.gaps
+        if one.change and one.change >= MIN_GAP_GROWTH and not one.is_negligible
+    ]
+    losses = [
+        (-one.gain, f"For {table.column}={one.name}, {table.metric} worsened {_format_move(one)}.")
+        for table in (*protected, *compare_slices(model.slices, stable.slices))
+        for one in table.groups
+        if one.gain < 0
+    ]
+    yield from (text for _, text in (*nlargest(2, gaps), *nlargest(1, losses)))
+
+
+def _format_move(pair: Pair) -> str:
+    old, new = filter(None, (pair.stable, pair.model))
+    rows = f", on {format_count(new.rows, 'row')}" if new.rows else ""
+    return f"from {old.value:.4g} to {new.value:.4g}{rows}"
 
 
 def compare_slices(model: Mapping[str, Slice], stable: Mapping[str, Slice]) -> list[SliceTable]:

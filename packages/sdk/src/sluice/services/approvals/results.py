@@ -231,6 +231,7 @@ class ApprovalRequest:
             "Override",
         }
         other = " (not for this trade-off)" if self.trade_offs else " (another rollout policy)"
+        other = " (for other settings)" if self.is_change else other
         return one.decision + (other if is_void else "")
 
     def to_dict(self) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
 from sluice_core.governance.approvals import NO_REJECTION, REFUSALS
 from sluice_core.model_name import format_model
-from sluice_core.phase import Phase
+from sluice_core.phase import DEGRADED, Phase
 from sluice_core.text import format_count
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION, MODEL_DEPLOYMENT
@@ -193,6 +193,25 @@ class Sheet:
         stable = get_governance(self._body).get("stable") or {}
         is_open = self.stable and stable.get("state") not in {None, "Approved"}
         return str(stable["message"]) if is_open else ""
+
+    @property
+    def serving(self) -> str:
+        """What clients get while the policy holds the model or its settings, or ""."""
+        if not self.is_running or self._status.get("phase") == DEGRADED:
+            return ""
+        if self.request.is_change:
+            return "The model keeps serving with its current settings."
+        is_held = self.stable and not self._status.get("candidate")
+        return f"The stable model {self.stable_title} keeps serving." if is_held else ""
+
+    @property
+    def rejection_advice(self) -> str:
+        """Why a harmful model needs a rejection, or "" if none is due."""
+        if not (self.request.harm and self.due_choices):
+            return ""
+        if self.request.unmet or not self.request.policy:
+            return "Do not approve it."
+        return "Its approvals are still valid, so a retry would release it again."
 
     @property
     def choices(self) -> list[Choice]:

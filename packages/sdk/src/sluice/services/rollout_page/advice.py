@@ -15,6 +15,7 @@ from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
 from sluice.services.rollouts.view import (
     RolloutView,
     describe_held_change,
+    is_change_rejected,
     needs_trade_off_approval,
 )
 
@@ -75,6 +76,7 @@ def choose_advice(
 
 def _require_approval(view: RolloutView, advice: Advice) -> Advice:
     if held := describe_held_change(view):
+        held += " To withdraw it, apply the earlier spec." if is_change_rejected(view) else ""
         return Advice(text=held, link="approval")
     if advice.offer == "accept" and needs_trade_off_approval(view):
         return Advice(

@@ -17,8 +17,14 @@ from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
+from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
-from sluice.services.rollouts.view import RolloutView, describe_overturned, name_models
+from sluice.services.rollouts.view import (
+    RolloutView,
+    describe_held_change,
+    describe_overturned,
+    name_models,
+)
 
 FAILURES: Final = frozenset({"RolledBack", "Undone"})
 """The outcomes that reject a model."""
@@ -117,7 +123,7 @@ def _describe_trial(
         tone, title = "warn", f"{model} is waiting for approval at step {status.step + 1}."
     elif get_code(status.message) == "WaitingForSignOff":
         tone, title = "warn", f"{model} is waiting for a tester's sign-off."
-        message = message.partition("Sign off with")[0].strip()  # the page has a button
+        message = message.partition(SIGN_OFF)[0]  # the page has a button
     elif status.going_back:
         title = f"Going back to {model}."
     elif status.phase is Phase.PREPARING:
@@ -165,8 +171,9 @@ def _describe_other(
         Phase.TERMINATING: ("plain", "The deployment is being deleted."),
     }.get(status.phase, ("unknown", traffic))
     is_plain = status.phase is Phase.HEALTHY and view["message"] == status.message
-    if is_plain:
-        return Headline(tone, title)
+    is_held = status.phase is Phase.HEALTHY and describe_held_change(view)  # the advice has it
+    if is_plain or is_held:
+        return Headline("warn" if is_held else tone, title)
     return Headline("warn" if tone == "good" else tone, title, [message])
 
 

@@ -147,7 +147,8 @@ def _check_concerns(body: Object, status: Status, verb: ActionVerb) -> bool | No
     is_held = status.pause is not None and status.pause.reason in CONCERN_PAUSES
     if verb is not ActionVerb.ACCEPT:
         return False if verb is ActionVerb.RESUME and is_held else None
-    if body["status"].get("governance", {}).get("tradeOff", {}).get("state") == "Waiting":
+    governance = (body.get("status") or {}).get("governance", {})
+    if governance.get("tradeOff", {}).get("state") == "Waiting":
         return False
     if status.follow_up and not status.on_trial:
         return bool(status.follow_up.overturned)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import groupby
 from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
@@ -37,6 +38,7 @@ from sluice.services.rollout_page.record import AttemptRecord, Plain, read_recor
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
 from sluice.services.rollouts.gate_line import describe_timeout
+from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.status import STOPPED, build_current_view, open_rollouts
 from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
 
@@ -125,7 +127,8 @@ def _assemble(
 
 
 def _list_timeline(record: AttemptRecord) -> list[TimelineEntry]:
-    """Return the decisions, newest first."""
+    """Return the decisions, newest first, without immediate repetitions."""
+    runs = groupby(record.decisions, lambda one: (one.message or one.reason, one.action))
     return [
         TimelineEntry(
             at=one.at,
@@ -133,7 +136,7 @@ def _list_timeline(record: AttemptRecord) -> list[TimelineEntry]:
             message=add_model_names(one.message or one.reason, record.models),
             action=one.action,
         )
-        for one in reversed(record.decisions)
+        for one in reversed([next(run) for _, run in runs])
     ]
 
 
@@ -168,6 +171,8 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     is_later = was_rejected and is_current and history[0]["attempt"] != record.number
     is_live = is_current and view["phase"] != STOPPED
     alerts = _list_alerts(rollouts, body, view) if is_live else []
+    if is_live and (preview := describe_preview(body)):
+        headline = replace(headline, details=[*headline.details, preview])
     return RolloutPage(
         view=view,
         headline=replace(headline, tone="plain")
@@ -256,7 +261,7 @@ def _read_attempt(
 def _build_current(
     body: Object, status: Status, record: AttemptRecord, *, is_stopped: bool
 ) -> AttemptPage:
-    saved = (body.get("status") or {}) | ({"phase": STOPPED} if is_stopped else {})
+    saved = (body.get("status") or {}) | ({"code": ""} if is_stopped else {})
     gates = saved.get("gates")
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
     shown = gates or list(list_final_gates(record))

@@ -250,6 +250,10 @@ def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]
         None if shown.get(key) is None else _format_briefly(shown[key], style)
         for key in ("estimate", "lower", "upper")
     )
+    if (shown.get("metric"), shown.get("scale")) == (Metric.ACCURACY, "Difference"):
+        estimate, lower, upper = (
+            one and one.replace("%", " points") for one in (estimate, lower, upper)
+        )
     facts.append(("Estimate", estimate or "unknown"))
     if lower and upper:
         facts.append(("Bounds", f"{lower} to {upper}"))

@@ -141,6 +141,8 @@ def _find_unit(gate: Fields) -> str:
 
 
 def _describe_finding(gate: Fields) -> str:
+    if figures := gate.get("tradeOff"):
+        return f"it changes {figures}"
     finding = CONCERNS.get(gate["concern"], "")
     if gate["concern"] == "FlagsMoved" and gate.get("estimate", 0) > 1:  # name the cost of a gain
         finding = "it flags many more rows"

@@ -10,8 +10,13 @@ from sluice_kube.resources import Object, name_of
 from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
+from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
-from sluice.services.rollouts.view import find_condition, needs_trade_off_approval
+from sluice.services.rollouts.view import (
+    find_condition,
+    is_change_rejected,
+    needs_trade_off_approval,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +112,10 @@ def _weigh_trade_off(snapshot: Snapshot) -> Iterator[NextAction]:
             "abort the rollout or, if this is intended, have it approved",
             ("approvals", view["name"]),
         )
+    concerned = [one for one in snapshot.body["status"].get("gates", ()) if one.get("concern")]
+    if concerned and all("tradeOff" in one for one in concerned):  # their lines show the cost
+        text = "if this change is not intended, run `rollout abort`. Otherwise, accept it"
+        yield NextAction(text, ("rollout", "accept", view["name"]))
 
 
 def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
@@ -117,6 +126,9 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if view.get("governance", {}).get("waiting"):
         rejected = NextAction("apply another model. For the approvers' reasons", review.words)
         yield rejected if is_rejected(view) else review
+    if status.get("code") == "WaitingForSignOff" and SIGN_OFF in status["message"]:
+        words = ("approve", name, "--role", "tester", "--reason", "TEXT")
+        yield NextAction("try the candidate, and then sign off", words)
     phase = view["phase"] if snapshot.is_settled else ""
     code = "" if status.get("retreat") else status.get("code")  # the cause of the rollback
     for key in ((status.get("pause") or {}).get("reason"), phase, code):
@@ -128,7 +140,8 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     approved = find_condition(view, "Approved")
     is_unmet = not approved.get("status", True) or view.get("governance", {}).get("unmet")
     if is_unmet and not view["candidate"] and approved.get("reason") != "Frozen":
-        yield review
+        withdraw = NextAction("apply the earlier spec. For the approvers' reasons", review.words)
+        yield withdraw if is_change_rejected(view) else review
 
 
 def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[NextAction]:

@@ -13,6 +13,7 @@ from sluice_kube.resources import Object, name_of
 from sluice.services.rollouts.gate_line import GateLine, describe_gate, describe_timeout
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
+from sluice.services.rollouts.preview import SIGN_OFF, describe_preview
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     STOPPED,
@@ -167,7 +168,9 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         has_waits = any("wait" in one for one in status.get("gates", ()))
         is_from_older_operator = status.get("code") == "WaitingForGates" and not has_waits
         if status.get("code") not in _REPLACED or is_from_older_operator:
-            yield name_models(snapshot.view, status.get("decided") or status["message"])
+            message = status.get("decided") or status["message"]
+            yield name_models(snapshot.view, message.partition(SIGN_OFF)[0])
+        yield describe_preview(body)
 
 
 def _describe_hold(snapshot: Snapshot, held: Object) -> str:

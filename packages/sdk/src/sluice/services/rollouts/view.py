@@ -97,9 +97,16 @@ def describe_held_change(view: RolloutView) -> str:
     """Return which changes to the stable model's settings are not in effect, or ""."""
     if not (fields := view.get("governance", {}).get("changes")):
         return ""
-    is_rejected = any(one["name"] == "NoRejection" for one in view["governance"]["unmet"])
+    is_rejected = is_change_rejected(view)
     cause = "an approver has rejected it" if is_rejected else "the governance policy holds it"
     return f"The change to {', '.join(fields)} is not in effect, because {cause}."
+
+
+def is_change_rejected(view: RolloutView) -> bool:
+    """Return whether an approver has rejected a change to the stable model's settings."""
+    governance = view.get("governance", {})
+    unmet = (one["name"] for one in governance.get("unmet", ()))
+    return bool(governance.get("changes")) and "NoRejection" in unmet
 
 
 def needs_trade_off_approval(view: RolloutView) -> bool:

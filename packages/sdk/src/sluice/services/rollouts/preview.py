@@ -1,0 +1,23 @@
+"""Describes how testers reach the candidate of a preview step."""
+
+from typing import Final
+
+from sluice_kube.resources import Object
+
+SIGN_OFF: Final = " Sign off with"
+"""Starts the command in the operator's message. Screens show it as their main action instead."""
+_MAX_NAMED: Final = 5
+
+
+def describe_preview(body: Object) -> str:
+    """Return how to try the candidate, or "" unless the rollout waits for a sign-off."""
+    spec = body["spec"]
+    preview = (spec.get("strategy", {}).get("steps") or [{}])[0].get("preview")
+    if not preview or (body.get("status") or {}).get("code") != "WaitingForSignOff":
+        return ""
+    testers, access = preview["testers"], spec.get("access")
+    is_open = access is None or access.get("anonymous")
+    how = f"the header `x-sluice-user: {testers[0]}`" if is_open else "a tester's token"
+    more = f" and {len(testers) - _MAX_NAMED} more" if testers[_MAX_NAMED:] else ""
+    names = ", ".join(testers[:_MAX_NAMED])
+    return f"To try it, send requests to the usual URL with {how}. Testers: {names}{more}."
