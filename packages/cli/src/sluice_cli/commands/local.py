@@ -93,10 +93,12 @@ def apply(
         for name in deployments:
             _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
         return
+    from sluice.services.installation.governance_objects import is_governed
     from sluice.services.installation.home import report_new_home
     from sluice.services.installation.local import control as local
     from sluice.services.installation.local.apply import apply_file as apply_locally
     from sluice.services.installation.object_names import DEPLOYMENT
+    from sluice.services.rollouts.status import open_rollouts
 
     with report_new_home(target):
         names = apply_locally(file, target.home, pin)
@@ -106,6 +108,8 @@ def apply(
         attach_to_deployments(target, deployments)
         if deployments and not local.is_running(target.home):
             _print("Sluice is not running; start it with `sluice up`", "yellow")
+        elif deployments and is_governed(open_rollouts(target), {}):
+            _print(f"a change may need approval; to check, run {format_hint(target, 'approvals')}")
 
 
 @with_target_excluding()

@@ -166,7 +166,7 @@ class Decisions:
             if other.spec.decision is ApprovalDecision.REVOKE and other.spec.role is one.spec.role:
                 return f"was revoked by {other.spec.by} ({other.spec.reason[:_MAX_REASON]})"
         if one.spec.policy_digest != self.policy_digest:
-            return "was given for another rollout policy"
+            return "was given for another rollout policy or other settings"
         return "" if self._is_current(approval) else f"expired at {format_time(_get_end(approval))}"
 
     def _to_approval(self, one: ModelApproval, lifetime: timedelta | None) -> Approval:

@@ -219,12 +219,15 @@ class DeploymentHistory:
             stamp = ever.get("expires") or entry.data.get("expires")
             expires = datetime.fromisoformat(stamp) if stamp else None
             is_surplus = any(_is_surplus(entry, part) for part in parts)
+            by_trainer = identify_person(entry.actor) in trainers
+            is_own = by_trainer and entry.data.get("role") == ApprovalRole.VALIDATOR
             states = (
                 ("", entry.data.get("decision") not in {"Approve", "Override"}),
                 ("revoked", any(_ends(later, entry) for later in entries[place + 1 :])),
                 ("expired", expires is not None and expires <= time),
                 (COUNTED, name in counted),
                 ("for a trade-off", name in self._clearances.for_trade_offs),
+                ("not counted", is_own and not ever),
                 ("signed off", (is_surplus or not parts) and self._is_sign_off(entry)),
                 ("not needed", is_surplus),
                 ("no longer counted", bool(ever)),
@@ -237,7 +240,7 @@ class DeploymentHistory:
                 time=entry.time,
                 expires=expires,
                 state=next((state for state, holds in states if holds), "not counted"),
-                by_trainer=identify_person(entry.actor) in trainers,
+                by_trainer=by_trainer,
                 entry=entry.sequence,
             )
 
