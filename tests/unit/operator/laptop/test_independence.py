@@ -85,8 +85,9 @@ def test_the_trainer_counts_as_the_owner_but_not_as_the_validator(laptop):
         "1", VALIDATOR, "Validator", expires=(laptop.now + timedelta(hours=1)).isoformat()
     )
     assert list_exceptions(laptop.until_stable("1").run(2)) == []
-    (model,) = connect(laptop).audit_inventory().deployments[0].models
-    assert [one.state for one in model.decisions if one.by_trainer] == ["not counted", "counted"]
+    laptop.decide("1", TRAINER, "Validator")
+    (model,) = connect(laptop.run(2)).audit_inventory().deployments[0].models
+    assert model.decisions[-1].state == "not counted"
     laptop.decide("1", OWNER, "Owner")
     laptop.pass_time(timedelta(hours=2))
     laptop.restart()
