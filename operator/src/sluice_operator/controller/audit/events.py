@@ -79,7 +79,10 @@ def build_clearance_event(name: str, governance: Plain, now: datetime) -> AuditE
     """Return `status.governance`. A message that only counts time does not change the ID."""
     data = {key: value for key, value in governance.items() if key != "refusals"}
     if "released" in data:  # it remembers reasons, from which a subject may have been erased
-        data["released"] = _omit(data["released"], "reason")
+        data["released"] = [
+            one | {"approvals": [given | {"reason": ""} for given in one.get("approvals", ())]}
+            for one in data["released"]
+        ]
     if settings := data.get("settings"):  # the values are in the entries of kind `deployment`
         data["settings"] = {key: settings.get(key) for key in ("waiting", "declined", "riskClass")}
     return AuditEvent(
