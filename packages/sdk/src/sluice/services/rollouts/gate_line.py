@@ -122,8 +122,6 @@ def _estimate_time(wait: Fields, spent: float | None) -> str:
     if done >= 1 or spent < MIN_SECONDS:
         return "" if is_known else "no time estimate yet"
     left = format_seconds(max(spent * (1 - done) / done, 1))
-    if spent / done > wait["timeoutSeconds"]:
-        return f"about {left} to go, which is past the timeout"
     return f"about {left} to go" if is_known else f"{left} or more to go"
 
 
