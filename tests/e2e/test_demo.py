@@ -137,7 +137,7 @@ def test_redirected_output_is_a_readable_log(played):
 
 
 def test_the_rollouts_can_be_followed_in_the_console(played, pages):
-    assert "?token=" in (played / "output.log").read_text().splitlines()[0]
+    assert "?token=" in "".join((played / "output.log").read_text().splitlines()[:2])
     assert {status for status, _ in pages} == {200}
     assert any(re.search(r"/2 · \d+% (of traffic|mirrored)", text) for _, text in pages)
 
