@@ -84,7 +84,12 @@ CANARY = deployment(
     ],
     gateTemplates=[{"name": "house", "kind": "GateTemplate"}],
     compatibility={"accept": ["input/visits"], "classes": [{"candidate": "yes", "stable": "1"}]},
-    governance={"owner": "risk@example.com", "purpose": "Retention offers", "riskClass": "High"},
+    governance={
+        "owner": "risk@example.com",
+        "purpose": "Retention offers",
+        "riskClass": "High",
+        "featureSources": [{"view": "visits", "source": "s3://data/visits"}],
+    },
     rollback={"bake": "30m"},
     suspend=False,
     progressDeadline="10m",
