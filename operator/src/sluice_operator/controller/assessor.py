@@ -64,12 +64,11 @@ class Assessor:
         self, digest: str, policy_digests: Sequence[str], flags: str = ""
     ) -> Clearance:
         """Assess a current or former stable model under the best of these digests, or of any."""
-        given = {one.spec.policy_digest for one in self._list_decisions(digest)}
+        if not policy_digests:
+            given = {one.spec.policy_digest for one in self._list_decisions(digest)}
+            policy_digests = self.policy_digest, *sorted(given)
         evidence = self._find_needed_evidence(digest)
-        results = (
-            self.assess(digest, evidence, one, flags)
-            for one in policy_digests or (self.policy_digest, *sorted(given))
-        )
+        results = (self.assess(digest, evidence, one, flags) for one in policy_digests)
         return min(results, key=lambda one: (not one.is_approved, len(one.unmet)))
 
     def assess_assumed(self, own: Clearance, fields: Sequence[str]) -> Clearance:

@@ -23,6 +23,7 @@ from sluice.services.messages.text import escape_controls, to_one_line
 
 from sluice_cli.options import Output
 from sluice_cli.output import (
+    align_columns,
     console,
     print_heading,
     print_json,
@@ -177,8 +178,6 @@ def _print_facts(facts: Iterable[tuple[str, str]]) -> None:
 def _print_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     if len(rows) > _MAX_WRAPPED_ROWS:
         lines = [head, *([escape_controls(to_one_line(cell)) for cell in row] for row in rows)]
-        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        padded = ("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
-        typer.echo("\n".join(padded))
+        typer.echo("\n".join(align_columns(lines)))
     elif rows:
         console.print(render_table(head, rows))

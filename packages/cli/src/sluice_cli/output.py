@@ -111,11 +111,16 @@ def get_width() -> int:
     return min(console.width, MAX_WIDTH)
 
 
+def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return a line for each row, with its cells padded to the width of their columns."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+
+
 def print_columns(rows: Sequence[Sequence[str]]) -> None:
     """Print aligned columns. If they do not fit, print each row as `column: value` pairs."""
     head, *body = cells = [list(map(to_one_line, row)) for row in rows]
-    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+    lines = align_columns(cells)
     if max(map(len, lines)) > get_width():
         pairs = (zip(head, row, strict=True) for row in body)
         lines = [", ".join(f"{key}: {value}" for key, value in row if value) for row in pairs]

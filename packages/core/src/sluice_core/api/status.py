@@ -541,6 +541,11 @@ class RevisionSettingsStatus(StatusModel):
     """The values by field, as JSON. A former stable revision keeps `outputs` and `fallback`."""
 
 
+MAX_REFUSALS = 200
+"""Rejections and revocations in the status of one deployment."""
+MAX_REBOUND = 256
+
+
 class SettingsStatus(StatusModel):
     """The governed settings that are in effect. They differ from the spec while a change waits."""
 
@@ -548,7 +553,7 @@ class SettingsStatus(StatusModel):
     """The fields whose change waits for approval while the spec names the stable model."""
     waiting_since: Instant | None = None
     """When that change was first seen."""
-    declined: tuple[Line, ...] = Field(default=(), max_length=200)
+    declined: tuple[Line, ...] = Field(default=(), max_length=MAX_REFUSALS)
     """The rejections and revocations that are about such a change, and not about the model."""
     risk_class: Word = ""
     """The declared class, which applies until a lower one is approved."""
@@ -569,7 +574,7 @@ class RebindingStatus(StatusModel):
 
     later_fields: Word = ""
     """Digest of the other fields at the upgrade. The approvals count only for those values."""
-    approvals: tuple[Line, ...] = Field(default=(), max_length=256)
+    approvals: tuple[Line, ...] = Field(default=(), max_length=MAX_REBOUND)
     """Their names."""
 
 
@@ -592,10 +597,6 @@ class TradeOffStatus(StatusModel):
     """The approvals that count."""
     override: ApprovalStatus | None = None
     """The emergency override that is in effect."""
-
-
-MAX_REFUSALS = 200
-"""Rejections and revocations in the status of one deployment."""
 
 
 class GovernanceStatus(StatusModel):

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from collections.abc import Mapping
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
@@ -14,20 +15,21 @@ def compute_policy_digest(spec: Spec) -> str:
 
     The spec must have its templates merged. Defaults are applied here.
     """
-    bound = sort_gates(select_settings(apply_defaults(spec).to_dict()))
+    plain = apply_defaults(spec).to_dict()
+    bound = sort_gates(select_settings(plain))
     bound |= {
         "requirements": sorted(spec.model.requirements),
         "purpose": bound.pop("governance.purpose", ""),
         "riskClass": bound.pop("governance.riskClass", ""),
     }
     sections = hash_json({key: one for key, one in bound.items() if "." not in key})
-    return extend_digest(sections, digest_later_fields(spec))
+    return extend_digest(sections, digest_later_fields(plain))
 
 
-def digest_later_fields(spec: Spec) -> str:
+def digest_later_fields(spec: Mapping[str, object]) -> str:
     """Return the digest of the settings that version 0.2.0 did not cover, or "" if none is set."""
     paths = (one for one in GOVERNED_FIELDS if "." in one and FIELDS[one] is not Influence.SCOPE)
-    settings = select_settings(spec.to_dict(), paths)
+    settings = select_settings(spec, paths)
     return hash_json(settings) if settings else ""
 
 

@@ -35,9 +35,11 @@ def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
     """Return all exceptions, oldest first."""
     found = list(_list_removed_policies(trail))
     for history in trail.histories.values():
-        for find in (_list_waivers, _list_immediate, _list_unapproved, _list_lowered_classes):
-            found += find(history)
         for find in (
+            _list_waivers,
+            _list_immediate,
+            _list_unapproved,
+            _list_lowered_classes,
             _list_ungoverned,
             _list_self_validations,
             _list_unapproved_settings,
@@ -126,10 +128,8 @@ def _list_returns(history: DeploymentHistory) -> Iterator[RecordedException]:
             reason = "The model became stable again, although late labels had contradicted it"
             yield _build(entry, "OverturnedModelReturned", history.find_model(digest), reason)
         found = entry.data.get("tradeOff", {})
-        is_overturned[last := digest] = (found.get("digest"), found.get("state")) == (
-            digest,
-            "Waiting",
-        )
+        is_overturned[digest] = found.get("digest") == digest and found.get("state") == "Waiting"
+        last = digest
 
 
 def _find_stable(history: DeploymentHistory, entry: AuditEntry) -> Mapping[str, Any] | None:
