@@ -289,7 +289,7 @@ spec:
                               description: Action if a gate is undecided after `maxDuration`.
                               type: string
                               default: Pause
-                              enum:
+                              enum: &id001
                               - Pause
                               - Rollback
                               - Proceed
@@ -341,11 +341,56 @@ spec:
                                 pattern: ^[^\x00-\x20\x7f]([^\x00-\x1f\x7f]*[^\x00-\x20\x7f])?$
                               maxItems: 64
                               minItems: 1
+                        backtest:
+                          description: Judge the candidate on past labels. Only before the first mirror
+                            step.
+                          type: object
+                          properties:
+                            source:
+                              description: 'Path or URL of a labelled table. Default: the project''s source
+                                if the deployment has `retraining`, or else the inputs of `recording`.
+                                Without any of them, only a result of `sluice rollout backtest` counts,
+                                also if it arrives in a later step.'
+                              type: string
+                              maxLength: 2048
+                              minLength: 1
+                            query:
+                              description: Table name or SQL query, if `source` is a database.
+                              type: string
+                              maxLength: 4096
+                              minLength: 1
+                            label:
+                              description: 'Column of `source` with the labels. Default: the target of
+                                the model''s project.'
+                              type: string
+                              maxLength: 128
+                              minLength: 1
+                            cronJob:
+                              description: 'Cluster: a suspended CronJob that is the template of the backtest''s
+                                Job. Default: `retraining.cronJob`.'
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                            maxDuration:
+                              description: How long to wait for a result.
+                              type: string
+                              default: 1h
+                              maxLength: 20
+                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              x-kubernetes-validations:
+                              - rule: duration(self) <= duration('8760h')
+                                message: the duration is longer than a year; use at most 8760h
+                            onInconclusive:
+                              description: Action if there is no result in time, or it is neither Safe
+                                nor Harm. After Proceed, the shadow waits for new labels.
+                              type: string
+                              default: Proceed
+                              enum: *id001
                       x-kubernetes-validations:
                       - rule: '[has(self.setWeight), has(self.mirror), has(self.pause), has(self.analysis),
-                          has(self.approval), has(self.preview)].exists_one(set, set)'
+                          has(self.approval), has(self.preview), has(self.backtest)].exists_one(set, set)'
                         message: a step must set exactly one of setWeight, mirror, pause, analysis, approval,
-                          preview; use a separate step for each
+                          preview, backtest; use a separate step for each
                     maxItems: 32
                   experiment:
                     description: 'ABTest: the experiment that runs instead of steps.'
@@ -437,6 +482,11 @@ spec:
                     has(s.preview)))'
                   message: 'steps: a preview must be the first step, so that gates do not count the requests
                     of testers; move it there, and keep only one'
+                - rule: '!self.steps.exists(s, has(s.backtest)) || (self.steps.exists_one(s, has(s.backtest))
+                    && self.steps.exists(s, has(s.mirror) && s.mirror.percent > 0) && has(self.steps.filter(s,
+                    has(s.backtest) || (has(s.mirror) && s.mirror.percent > 0))[0].backtest))'
+                  message: 'steps: a backtest replaces the labels of a shadow; put one backtest step before
+                    the first mirror step'
                 - rule: self.type != 'ABTest' || has(self.experiment)
                   message: 'experiment: missing; ABTest requires it, for example experiment: {weight:
                     50, primaryGate: fast, duration: 168h}'
@@ -1332,6 +1382,32 @@ spec:
                 - rule: duration(self.minInterval) >= duration('1s') && duration(self.checkInterval) >=
                     duration('1s') && duration(self.timeout) >= duration('1s')
                   message: minInterval, checkInterval and timeout cannot be disabled; use at least 1s
+              recording:
+                description: Stores inputs for backtests, reviews and retraining. If unset, they are not
+                  stored.
+                type: object
+                properties:
+                  sampleRate:
+                    description: Share of the rows to store.
+                    type: string
+                    default: '1'
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                  maxSize:
+                    description: Limit for the deployment's stored inputs. The oldest are deleted first.
+                    type: string
+                    default: 1Gi
+                    maxLength: 20
+                    pattern: ^([1-9][0-9]{0,14}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|k|M|G|T)?)?$
+                  retention:
+                    description: How long inputs are kept.
+                    type: string
+                    default: 2160h
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: the duration is longer than a year; use at most 8760h
               access:
                 description: Authentication and rate limits.
                 type: object
@@ -1420,7 +1496,7 @@ spec:
                       perClient:
                         description: Limit for each client. Anonymous clients are identified by IP address.
                         type: object
-                        required: &id001
+                        required: &id002
                         - requests
                         properties:
                           requests:
@@ -1486,7 +1562,7 @@ spec:
                       total:
                         description: Limit for all clients together. Rejected requests do not count.
                         type: object
-                        required: *id001
+                        required: *id002
                         properties:
                           requests:
                             description: Number of requests allowed per period.
@@ -2224,10 +2300,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id002
+                  required: &id003
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id002
+                x-kubernetes-list-map-keys: *id003
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -2592,10 +2668,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id003
+                  required: &id004
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id003
+                x-kubernetes-list-map-keys: *id004
                 x-kubernetes-list-type: map
               history:
                 description: Finished attempts, newest last.
@@ -2675,6 +2751,36 @@ spec:
                               the unit of a gate's margin.
                             type: number
                       maxItems: 16
+                    anchor:
+                      description: The best proven model afterwards, unless that was stable. Backtests
+                        also compare with it.
+                      type: object
+                      properties:
+                        name:
+                          description: '`<deployment>-<hash of the model>`. Used for its Model, route
+                            and metrics.'
+                          type: string
+                          maxLength: 128
+                        uri:
+                          description: URI of the model package.
+                          type: string
+                          maxLength: 2048
+                        model:
+                          description: Name and version of the model for display, such as `churn/3`, or
+                            the end of its URI.
+                          type: string
+                          maxLength: 128
+                        digest:
+                          description: Required digest of the package.
+                          type: string
+                          maxLength: 128
+                        requirements:
+                          description: Capabilities that its model server must offer.
+                          type: array
+                          items:
+                            type: string
+                            maxLength: 128
+                          maxItems: 16
                 maxItems: 50
               registry:
                 description: 'Registry models: the alias''s version, and which outcomes were written back.'
@@ -3555,10 +3661,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id004
+                  required: &id005
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id004
+                x-kubernetes-list-map-keys: *id005
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

@@ -315,4 +315,5 @@ def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
         peak_weight=plain["peakWeight"],
         ended_at=parse_time(plain["endedAt"]),
         losses=tuple((one["metric"], float(one["loss"])) for one in plain.get("losses", ())),
+        anchor=_parse_revision(plain.get("anchor")),
     )

@@ -421,6 +421,7 @@ def _attempt(past: Attempt) -> Plain:
         "peakWeight": past.peak_weight,
         "endedAt": format_micro_timestamp(past.ended_at),
         **({"losses": losses} if losses else {}),
+        **({"anchor": _revision(past.anchor)} if past.anchor else {}),
     }
 
 

@@ -157,6 +157,8 @@ class Attempt:
     ended_at: datetime
     losses: Annotated[Losses, Field(exclude_if=operator.not_)] = ()
     """What successive promotions had lost when the attempt ended; see `rollout.losses`."""
+    anchor: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
+    """`Status.anchor` when the attempt ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -305,6 +307,11 @@ class Status:
     def promoted(self) -> tuple[Revision, ...]:
         """The revisions that the history shows to have been stable. A return needs no approval."""
         return tuple(one.revision for one in self.history if one.outcome is Outcome.PROMOTED)
+
+    @property
+    def anchor(self) -> Revision | None:
+        """The best proven earlier model, or None if that is stable; see `rollout.anchor`."""
+        return self.history[-1].anchor if self.history else None
 
     @property
     def is_previewing(self) -> bool:

@@ -61,6 +61,8 @@ class DocumentKind(StrEnum):
     """How far the prediction log has been published. Named and written by its publisher."""
     RETENTION = "retention"
     """How long a gate waits for labels or events. Named by gate and written by the operator."""
+    BACKTEST = "backtest"
+    """A candidate's latest backtest, named by its digest, or the list of submissions."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

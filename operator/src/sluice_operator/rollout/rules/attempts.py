@@ -90,7 +90,7 @@ def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRe
         seen.now,
         Outcome.PROMOTED,
         Message("FirstModel", "first model, deployed without a rollout"),
-        spec.revision_history_limit,
+        spec,
     )
     serving = replace(
         enter_phase(status, Phase.HEALTHY, seen.now),

@@ -60,9 +60,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         follow_up=start_follow_up(status, seen.now),
         previous_follow_up=status.follow_up if baking else None,
         rejected=tuple(name for name in status.rejected if name != candidate.name),
-        history=add_to_history(
-            status, seen.now, Outcome.PROMOTED, cause, spec.revision_history_limit
-        ),
+        history=add_to_history(status, seen.now, Outcome.PROMOTED, cause, spec),
     )
     text = (
         f"{candidate.name} is now the stable revision;"

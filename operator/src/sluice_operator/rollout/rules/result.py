@@ -4,9 +4,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Event
 
+from sluice_operator.rollout.anchor import choose_anchor
 from sluice_operator.rollout.losses import compute_losses
 from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback, Status
 
@@ -84,7 +86,7 @@ def undo_promotion(
 
 
 def add_to_history(
-    status: Status, now: datetime, outcome: Outcome, cause: str, limit: int
+    status: Status, now: datetime, outcome: Outcome, cause: str, spec: Spec
 ) -> tuple[Attempt, ...]:
     """Return the history with the candidate's current attempt appended."""
     assert status.candidate is not None
@@ -96,5 +98,6 @@ def add_to_history(
         peak_weight=status.peak_weight,
         ended_at=now,
         losses=compute_losses(status, outcome),
+        anchor=choose_anchor(spec, status, outcome),
     )
-    return (*status.history, attempt)[-limit:]
+    return (*status.history, attempt)[-spec.revision_history_limit :]

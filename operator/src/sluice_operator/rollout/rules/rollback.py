@@ -76,7 +76,7 @@ def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult
         retreat=None,
         going_back=False,
         rejected=(*kept, *refused)[-MAX_REJECTED:],
-        history=add_to_history(status, seen.now, outcome, cause, spec.revision_history_limit),
+        history=add_to_history(status, seen.now, outcome, cause, spec),
     )
     text = f"{name} was removed from traffic: {cause}"
     message = Message("CandidateRemoved", text, revision=name, detail=cause)

@@ -254,6 +254,7 @@ _RUNNERS: Mapping[str, Callable[[Spec, Status, Step, datetime], RuleResult]] = M
         "pause": _run_pause,
         "analysis": _run_analysis,
         "approval": _run_approval,
+        "backtest": _finish_step,
         "preview": _finish_step,  # for an earlier stable revision; see `run_preview` for others
     }
 )

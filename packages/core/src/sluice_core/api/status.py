@@ -310,6 +310,8 @@ class AttemptStatus(StatusModel):
     """When the attempt ended."""
     losses: tuple[LossStatus, ...] = Field(default=(), max_length=16)
     """Losses of the model that was stable afterwards. They reduce the next rollout's margins."""
+    anchor: RevisionStatus | None = None
+    """The best proven model afterwards, unless that was stable. Backtests also compare with it."""
 
 
 class ConditionStatus(StatusModel):

@@ -19,6 +19,7 @@ from sluice_core.api.fallback import Fallback
 from sluice_core.api.gate import (
     MAX_GATES,
     AnswerPart,
+    ColumnName,
     CounterPair,
     ErrorScale,
     Gate,
@@ -33,6 +34,7 @@ from sluice_core.api.metric import Comparison, GateRole, Metric
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.notifications import Notifications
 from sluice_core.api.outputs import Outputs
+from sluice_core.api.recording import Recording
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
 from sluice_core.api.stream import Stream
@@ -45,6 +47,7 @@ __all__ = [
     "ApprovalStep",
     "Backend",
     "BackendType",
+    "BacktestStep",
     "ClusterGateTemplate",
     "Comparison",
     "CounterPair",
@@ -222,6 +225,29 @@ class PreviewStep(ApiModel):
     """
 
 
+class BacktestStep(ApiModel):
+    """Judges the candidate on past labels. Harm rolls it back, and Safe replaces new labels."""
+
+    source: Annotated[str, Field(min_length=1, max_length=2048)] | None = None
+    """Path or URL of a labelled table. Default: the project's source if the deployment has
+    `retraining`, or else the inputs of `recording`. Without any of them, only a result of `sluice
+    rollout backtest` counts, also if it arrives in a later step.
+    """
+    query: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
+    """Table name or SQL query, if `source` is a database."""
+    label: ColumnName | None = None
+    """Column of `source` with the labels. Default: the target of the model's project."""
+    cron_job: SecretName | None = None
+    """Cluster: a suspended CronJob that is the template of the backtest's Job. Default:
+    `retraining.cronJob`.
+    """
+    max_duration: Duration = timedelta(hours=1)
+    """How long to wait for a result."""
+    on_inconclusive: OnInconclusive = OnInconclusive.PROCEED
+    """Action if there is no result in time, or it is neither Safe nor Harm. After Proceed, the
+    shadow waits for new labels."""
+
+
 class Step(ApiModel):
     """One rollout step. Set exactly one field besides `name`."""
 
@@ -239,11 +265,13 @@ class Step(ApiModel):
     """Wait for manual approval."""
     preview: PreviewStep | None = Field(default=None, repr=False)
     """Send testers to the candidate and wait for their sign-off. Only as the first step."""
+    backtest: BacktestStep | None = Field(default=None, repr=False)
+    """Judge the candidate on past labels. Only before the first mirror step."""
 
     @property
     def kinds(self) -> tuple[str, ...]:
         """The step kinds that are set. Admission ensures that there is exactly one."""
-        every = ("set_weight", "mirror", "pause", "analysis", "approval", "preview")
+        every = ("set_weight", "mirror", "pause", "analysis", "approval", "preview", "backtest")
         return tuple(kind for kind in every if getattr(self, kind) is not None)
 
     @property
@@ -310,6 +338,11 @@ class Strategy(ApiModel):
         """The preview step, if any. Admission ensures that it is the first step."""
         return self.steps[0].preview if self.steps else None
 
+    @property
+    def backtest(self) -> BacktestStep | None:
+        """The backtest step, if any. Admission ensures that there is at most one."""
+        return next((step.backtest for step in self.steps if step.backtest), None)
+
 
 class TemplateKind(StrEnum):
     """The scope of a gate template."""
@@ -368,6 +401,8 @@ class Spec(ApiModel):
     """Monitoring settings for the stable revision. If unset, the defaults apply."""
     retraining: Retraining | None = Field(default=None, repr=False)
     """Retraining settings. If unset, the model is not retrained."""
+    recording: Recording | None = Field(default=None, repr=False)
+    """Stores inputs for backtests, reviews and retraining. If unset, they are not stored."""
     access: Access | None = Field(default=None, repr=False)
     """Authentication and rate limits."""
     outputs: Outputs | None = Field(default=None, repr=False)

@@ -51,6 +51,7 @@ _PATHS = {
         *_list_paths("", "model.setChampion governance.owner stream.maxLag"),
         *_list_paths("monitor", "owner runbook falseAlarmsPerMonth minDrift minDecay kpis review"),
         *_list_paths("monitor", "ignoreColumns warmUp interval maxAge maxSilence"),
+        *_list_paths("recording", "sampleRate maxSize retention"),
         *_list_paths("retraining", "project cronJob triggers schedule minInterval checkInterval"),
         *_list_paths("retraining", "minNewRecords timeout maxRunsPerIncident historyLimit suspend"),
     ],

@@ -25,6 +25,7 @@ class AuditKind(StrEnum):
     """Which revisions serve from this time on."""
     FEATURES = "features"
     """A feature view was filled from another source, or without the check of its size."""
+    BACKTEST = "backtest"
     POLICY = "policy"
     OVERRIDE = "override"
     TOKEN = "token"  # noqa: S105 - a kind of entry

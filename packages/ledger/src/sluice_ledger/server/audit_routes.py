@@ -35,6 +35,7 @@ WRITABLE_KINDS: Final[Mapping[Scope, frozenset[AuditKind]]] = {
             AuditKind.TOKEN,
             AuditKind.RESTORE,
             AuditKind.FEATURES,
+            AuditKind.BACKTEST,
         }
     ),
     Scope.ERASE: frozenset({AuditKind.ERASURE, AuditKind.RESTORE}),

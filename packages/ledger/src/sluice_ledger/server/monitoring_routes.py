@@ -46,6 +46,8 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("GET", DocumentKind.SEGMENT_POLICY): (Scope.WRITE, Scope.MONITOR),
     ("PUT", DocumentKind.RETENTION): (Scope.READ, Scope.MONITOR),
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
+    ("PUT", DocumentKind.BACKTEST): (Scope.RECORD, Scope.MONITOR),
+    ("GET", DocumentKind.BACKTEST): (Scope.READ, Scope.RECORD, Scope.MONITOR, Scope.AUDIT),
 }
 """Accepted scopes by method and document kind. Everything else requires `Scope.MONITOR`."""
 _ANY_JSON: Final[dict[str, Any]] = {

@@ -142,6 +142,18 @@ def _preview_needs_the_gateway(spec: Spec) -> Iterator[str]:
         yield f"spec.strategy.steps[0].preview: {_PREVIEW_GATEWAY}"
 
 
+def _backtest_precedes_a_shadow(spec: Spec) -> Iterator[str]:
+    steps = spec.strategy.steps
+    for i, step in enumerate(steps):
+        is_late = any(one.backtest or _mirrors(one) for one in steps[:i])
+        if step.backtest and (is_late or not any(map(_mirrors, steps))):
+            yield f"spec.strategy.steps[{i}].backtest: {_BACKTEST_FIRST}"
+
+
+_BACKTEST_FIRST = (
+    "a backtest replaces the labels of a shadow; put one backtest step before the first mirror step"
+)
+_MIRRORS = "has(s.mirror) && s.mirror.percent > 0"
 _PREVIEW_FIRST = (
     "a preview must be the first step, so that gates do not count the requests of testers; move it"
     " there, and keep only one"
@@ -151,7 +163,7 @@ _PREVIEW_GATEWAY = (
     " SeldonV2, or use an approval step"
 )
 _SETS_WEIGHT = "has(s.setWeight)"
-_SENDS_REQUESTS = "has(s.setWeight) || (has(s.mirror) && s.mirror.percent > 0)"
+_SENDS_REQUESTS = f"has(s.setWeight) || ({_MIRRORS})"
 _ORDER = (
     f"self.steps.filter(s, has(s.analysis) || {_SENDS_REQUESTS}).map(s, has(s.analysis) ? 1 : 0)"
 )
@@ -250,6 +262,15 @@ STRATEGY = (
         check=_preview_needs_the_gateway,
     ),
     Rule(
+        name="backtest-precedes-a-shadow",
+        at="spec.strategy",
+        cel="!self.steps.exists(s, has(s.backtest)) || (self.steps.exists_one(s, has(s.backtest))"
+        f" && self.steps.exists(s, {_MIRRORS})"
+        f" && has(self.steps.filter(s, has(s.backtest) || ({_MIRRORS}))[0].backtest))",
+        message=f"steps: {_BACKTEST_FIRST}",
+        check=_backtest_precedes_a_shadow,
+    ),
+    Rule(
         name="experiment-is-needed",
         at="spec.strategy",
         cel="self.type != 'ABTest' || has(self.experiment)",
@@ -275,7 +296,7 @@ STRATEGY = (
 )
 
 _STEP = "spec.strategy.steps[]"
-_KINDS = "setWeight, mirror, pause, analysis, approval, preview"
+_KINDS = "setWeight, mirror, pause, analysis, approval, preview, backtest"
 _ZERO = timedelta(0)
 
 
@@ -349,7 +370,7 @@ STEP = (
         name="one-kind-per-step",
         at=_STEP,
         cel="[has(self.setWeight), has(self.mirror), has(self.pause), has(self.analysis),"
-        " has(self.approval), has(self.preview)].exists_one(set, set)",
+        " has(self.approval), has(self.preview), has(self.backtest)].exists_one(set, set)",
         message=f"a step must set exactly one of {_KINDS}; use a separate step for each",
         check=_each_step(_one_kind_per_step),
     ),

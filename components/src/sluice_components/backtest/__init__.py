@@ -1,0 +1,1 @@
+"""Scores labelled rows with several models, leaving out the rows that any of them has seen."""

@@ -1,0 +1,50 @@
+"""The rows of a backtest, with the predictions of each model."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+Values = NDArray[Any]
+"""Classes as an object array of canonical texts, where "" is missing, or numbers, where NaN is."""
+
+
+class ModelScores(NamedTuple):
+    """One model's results for every row."""
+
+    predictions: Values
+    confidences: NDArray[np.float64]
+    """The probability of the predicted class, as the ledger records it, or NaN."""
+    hashes: NDArray[np.uint64]
+    """Uniform hashes of this model's parsed inputs. They depend on no label, order or format."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScoredRows:
+    """The mature rows that no model has learned from, including those without a label."""
+
+    source: str
+    """What was read, for display. It contains no credentials."""
+    rows_read: int
+    stable: ModelScores
+    candidate: ModelScores
+    anchor: ModelScores | None = None
+    anchor_problem: str = ""
+    """Why the anchor could not score these rows."""
+    labels: Values
+    times: NDArray[np.float64] | None = None
+    """The time of each row in seconds since 1970, if every row has one."""
+    groups: NDArray[np.uint64] | None = None
+    """Uniform hashes that are equal for rows that are not independent, and 0 for all others."""
+    segments: Mapping[str, Values] = field(default_factory=dict)
+    """Each row's segment by column, as a model server tags it, or "" if it is unknown."""
+    left_out: Mapping[str, int] = field(default_factory=dict)
+    """Counts of the other rows, by a phrase such as "in the candidate's training data"."""
+    notes: tuple[str, ...] = ()
+    """Sentences on what was tested and what was assumed."""
+    against_safe: tuple[str, ...] = ()
+    """Why the rows may favour the candidate, each with its remedy. They then prove no safety."""
+    against_harm: tuple[str, ...] = ()
+    """Why the rows may favour stable. They then prove no harm."""

@@ -1,0 +1,20 @@
+"""Settings for storing the inputs of requests and batches: `spec.recording`."""
+
+from datetime import timedelta
+from typing import Annotated
+
+from pydantic import Field
+
+from sluice_core.api.base import ApiModel
+from sluice_core.api.scalars import Decimal, Duration, Quantity
+
+
+class Recording(ApiModel):
+    """Stores inputs in the ledger, for backtests, reviews and retraining."""
+
+    sample_rate: Annotated[Decimal, Field(gt=0, le=1)] = 1.0
+    """Share of the rows to store."""
+    max_size: Quantity = "1Gi"
+    """Limit for the deployment's stored inputs. The oldest are deleted first."""
+    retention: Annotated[Duration, Field(gt=timedelta(0))] = timedelta(days=90)
+    """How long inputs are kept."""
