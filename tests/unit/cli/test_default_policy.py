@@ -95,7 +95,7 @@ COSTS = {"false_positive": 1e-9, "false_negative": 2.5e7}
 )
 def test_the_shadow_awaits_the_metrics_of_the_objective(classes, objective, metrics, days):
     spec = draft(package(classes, objective))
-    analysis = spec.strategy.steps[1].analysis
+    analysis = spec.strategy.steps[2].analysis
     assert [gate.metric for gate in spec.gates if gate.name in analysis.gates][:-2] == metrics
     assert analysis.max_duration.days == days
 

@@ -148,7 +148,7 @@ class Trial:
 
     def _send(self, status: sluice.RolloutStatus) -> None:
         if (status.details.get("observed") or {}).get("mirror") and status.details["step"]:
-            if status.details["step"]["index"]:
+            if status.details["step"]["title"] == "analysis":
                 batch = self.deployment.scenario.batch
                 self._shadowed.append(self.traffic.send(REQUESTS_PER_SECOND, batch))
         elif status.weight:

@@ -6,7 +6,7 @@ from enum import StrEnum
 
 import numpy as np
 from sluice_core.api.metric import ERROR_METRICS
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import BacktestStep, Spec, Step
 from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb
 
@@ -112,7 +112,7 @@ def _sum_time_limits(spec: Spec) -> timedelta:
 
 def run_trial(trial: Trial, seed: int) -> RolloutResult:
     """Simulate one rollout with the real reconcile loop. Equal arguments give equal results."""
-    trial = replace(trial, spec=remove_segments(trial.spec))
+    trial = replace(trial, spec=_skip_backtest(remove_segments(trial.spec)))
     world = _build_world(trial, seed)
     status = _deploy_stable(world, trial)
     progress = _TrialRun(trial=trial, world=world, began=world.now, before=world.answered_by_all)
@@ -125,6 +125,15 @@ def run_trial(trial: Trial, seed: int) -> RolloutResult:
             break
         runner.desired = DesiredState(spec=trial.spec, actions=progress.approve_if_asked())
     return progress.build_result(runner.polls)
+
+
+def _skip_backtest(spec: Spec) -> Spec:
+    """Remove the sources of a backtest, because a simulation has no past labels."""
+    steps = tuple(
+        Step(backtest=BacktestStep()) if one.backtest else one for one in spec.strategy.steps
+    )
+    strategy = spec.strategy.model_copy(update={"steps": steps})
+    return spec.model_copy(update={"strategy": strategy, "retraining": None, "recording": None})
 
 
 def _build_world(trial: Trial, seed: int) -> World:

@@ -28,7 +28,7 @@ _PLAN_ARGUMENTS: Final = {
 _ARGUMENTS: Final = {
     f"--{name}": name.replace("-", "_")
     for name in ("file", "port", "host", "label-maturity", "label-default")
-}
+} | {"--batch": "batch=True", "--no-labels": "labels=False"}
 """The Python argument for each flag in the messages that the CLI shares."""
 
 
@@ -45,6 +45,7 @@ class Deployments(ClientBase):
         labels: bool = True,
         label_maturity: str | timedelta | None = None,
         label_default: str | float | None = None,
+        batch: bool = False,
         policy: Mapping[str, Any] | None = None,
     ) -> Rollout:
         """Start the rollout of a model, and return without waiting for it.
@@ -66,6 +67,7 @@ class Deployments(ClientBase):
             label_maturity: The time within which labels arrive, such as `"60d"`.
             label_default: The label of a prediction that has none at that age, for example 0 if
                 only fraud is reported.
+            batch: Whether a new deployment judges on `predict_batch` jobs instead of requests.
             policy: Fields of a ModelDeployment's `spec`, such as `strategy` and `gates`. Each
                 replaces the same field of the default or current policy, and None removes it.
 
@@ -91,7 +93,12 @@ class Deployments(ClientBase):
         name = "" if name is None else require_text(name, "name")
         arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
         request = DeployRequest(
-            model=model, name=name, has_labels=labels, labels=arrival, policy=policy or {}
+            model=model,
+            name=name,
+            has_labels=labels,
+            labels=arrival,
+            is_batch=batch,
+            policy=policy or {},
         )
         name, exact = deploy_model(self._target, self._workspace, request)
         return Rollout(name=name, _target=self._target, _model=exact)
@@ -106,6 +113,7 @@ class Deployments(ClientBase):
         labels: bool = True,
         label_maturity: str | timedelta | None = None,
         label_default: str | float | None = None,
+        batch: bool = False,
     ) -> Path:
         """Write a commented ModelDeployment for `apply`, and return the path of the file.
 
@@ -118,6 +126,7 @@ class Deployments(ClientBase):
             label_maturity: The time within which labels arrive, such as `"60d"`.
             label_default: The label of a prediction that has none at that age, for example 0 if
                 only fraud is reported.
+            batch: Whether the policy judges on `predict_batch` jobs instead of requests.
         """
         from sluice.services.policy.deployment_file import write_deployment
         from sluice.services.policy.label_options import parse_label_options
@@ -126,7 +135,13 @@ class Deployments(ClientBase):
         path = Path(file or f"{name}.yaml").expanduser()
         arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
         write_deployment(
-            self._target, name, path, self._workspace, has_labels=labels, labels=arrival
+            self._target,
+            name,
+            path,
+            self._workspace,
+            has_labels=labels,
+            labels=arrival,
+            is_batch=batch,
         )
         return make_absolute(path)
 

@@ -67,6 +67,9 @@ def init(
         str | None,
         typer.Option(help="label of a mature prediction that has none, such as 0 for no fraud"),
     ] = None,
+    batch: Annotated[
+        bool, typer.Option("--batch", help="judge on `sluice predict` jobs instead of requests")
+    ] = False,
 ) -> None:
     """Create a ModelDeployment whose policy checks the quality of each new version."""
     from sluice.services.policy.deployment_file import write_deployment
@@ -74,7 +77,9 @@ def init(
 
     labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
     typer.echo(
-        write_deployment(target, name, file, workspace, has_labels=not no_labels, labels=labels)
+        write_deployment(
+            target, name, file, workspace, has_labels=not no_labels, labels=labels, is_batch=batch
+        )
     )
 
 

@@ -453,7 +453,10 @@ def _list_settings(spec: Spec, objective: ModelObjective | None) -> Iterator[tup
     for number, step in enumerate(strategy.plan, start=1):
         action = step.model_copy(update={"name": None}).title  # a name could misdescribe the step
         has_own_end = step.set_weight is None and step.mirror is None
-        yield f"step {number}", f"{action}, ends {format_step_end(step)}" if has_own_end else action
+        yield (
+            f"step {number}",
+            f"{action}, ends {format_step_end(step, spec)}" if has_own_end else action,
+        )
     for gate in spec.gates:
         yield f"gate {gate.name}", f"{gate.role}: {describe_verdicts(gate)}"
     whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric), objective=objective)

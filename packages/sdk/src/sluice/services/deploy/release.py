@@ -13,6 +13,7 @@ from sluice_components.errors import RegistrationError
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures, read_signatures
 from sluice_components.register.stage import RegistryLocation, copy_version
+from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import Documents, parse_documents
 from sluice_core.api.v1alpha1 import Spec
@@ -21,6 +22,7 @@ from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.registry.uri import format_version, parse_alias, parse_version
+from sluice_operator.rollout.batches import needs_requests
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
@@ -38,6 +40,7 @@ from sluice.services.messages.notices import inform, warn
 from sluice.services.policy.deployment_file import (
     build_default_gate,
     build_spec,
+    check_batch_option,
     inspect_cluster,
     report_draft,
 )
@@ -69,6 +72,7 @@ class DeployRequest:
     """Fields of the spec that replace the default or current ones. None removes a field."""
     labels: Labels | None = None
     """How labels arrive, for the default policy of a new deployment."""
+    is_batch: bool = False
     annotate: Callable[[Object, Model], Mapping[str, str]] = lambda _body, _model: {}
     """Returns annotations to write with the spec, for the current object and the exact model."""
 
@@ -237,6 +241,7 @@ def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> No
 
 
 def _create(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
+    check_batch_option(is_batch=request.is_batch, has_labels=request.has_labels)
     target = place.target
     needs_token = "access" not in request.policy and inspect_cluster(place.registry)[1]
     spec: Object = {}
@@ -247,7 +252,7 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
             gate = replace(gate, companions=())
         else:
             report_draft(target, name, gate, request.labels)
-        spec = build_spec(gate)
+        spec = build_spec(gate, has_labels=request.has_labels, is_batch=request.is_batch)
     spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
@@ -299,6 +304,8 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
 def _warn_about_kept_policy(name: str, spec: Spec, request: DeployRequest) -> None:
     if not request.has_labels and find_quality_gates(spec):
         warn(f"{name} keeps its policy, which needs labels; to change it, pass `policy`")
+    if request.is_batch and needs_requests(apply_defaults(spec)):
+        warn(f"{name} keeps its policy, which needs online requests; to change it, pass `policy`")
     declared = (gate.labels for gate in spec.gates if gate.labels)
     if request.labels and not any(is_same_declaration(one, request.labels) for one in declared):
         warn(

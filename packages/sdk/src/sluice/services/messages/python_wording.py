@@ -28,6 +28,8 @@ _CALLS: Final = {
     "rollout get": "client.rollout({}).status()",
     "rollout watch": "client.rollout({}).wait()",
     "rollout init": "client.write_deployment({})",
+    "rollout init --batch": "client.write_deployment({}, batch=True)",
+    "rollout init --batch -f": "client.write_deployment({}, batch=True)",
     "apply": "client.apply()",
     "apply -f": "client.apply({})",
     "predict": "client.predict_batch()",

@@ -33,7 +33,7 @@ from sluice.services.policy.label_options import resolve_default, warn_about_ret
 from sluice.services.project import require_name
 from sluice.services.rollouts.status import open_rollouts
 
-_TEXT: Final = """\
+_HEAD: Final = """\
 # How {name} is served, and how new versions are rolled out.
 # {usage}
 apiVersion: sluice.dev/v1alpha1
@@ -43,12 +43,15 @@ spec:
   # To roll out a new version, change {pinned} and apply the file again.
   # With models:/{name}@challenger, a rollout starts whenever that alias moves.
   model: {{uri: {uri}{digest}}}
+"""
+_ONLINE: Final = """\
   # The first version serves all requests at once. A later one first gets copies of the requests,
   # then 10% and 50% of the traffic. `sluice rollout plan -f {file}{where}` explains the steps.
 {labels}
   strategy:
     type: Canary
     steps:
+{backtest}\
     - mirror: {{percent: 100}}
     - analysis: {{gates: [{awaited}, slo, rejections], maxDuration: {max_duration}}}
     - setWeight: 10
@@ -69,12 +72,35 @@ spec:
   # outputs: {{}}           # flag predictions outside the range seen in training
   # fallback: {{}}          # if a version fails, the previous one serves the request
 """
+_BATCH: Final = """\
+  # The first version is the champion at once. A later one is a challenger: each `sluice predict`
+  # job also scores its rows with it, and it takes over once their labels prove it safe. Submit them
+  # with `sluice ledger label{where}`. This policy does not check errors or latency of requests.
+  # To require a proven gain, set `margin` and `tolerance` of the quality gate to "0".
+  strategy:
+    type: Shadow
+    steps:
+{backtest}\
+    - mirror: {{percent: 100}}
+    - analysis: {{gates: [{awaited}], maxDuration: 720h}}
+  gates:
+{gates}
+  {access}access: {{tokens: {{}}}}  # require a token for online requests
+"""
+_BACKTEST: Final = """\
+    # A Safe result of `sluice rollout backtest {name} TABLE{where}` replaces the wait for labels.
+    - backtest: {{}}
+"""
+_RECORDING: Final = (
+    "  # recording: {{}}         # store inputs for backtests, reviews and retraining\n"
+)
 
 _ANYWHERE: Final = "Local mode: sluice apply -f {file}    In a cluster: kubectl apply -f {file}"
 _IN_CLUSTER: Final = "Apply it with `sluice apply -f {file}{where}`, or with kubectl."
 _WITH_LABELS: Final = (
     "The shadow step needs labels: submit them with `sluice ledger label{where}`. If you get no"
     " labels, write this file with `sluice rollout init {name} --no-labels{where}` instead."
+    " If the model only scores batches, use `--batch`."
 )
 _WITHOUT_LABELS: Final = "This policy compares predictions only. It does not judge their quality."
 
@@ -87,6 +113,7 @@ def write_deployment(
     *,
     has_labels: bool = True,
     labels: Labels | None = None,
+    is_batch: bool = False,
 ) -> str:
     """Write a ModelDeployment for the newest version of a model, and describe the next steps.
 
@@ -97,6 +124,7 @@ def write_deployment(
         workspace: The workspace in which the model was trained, unless the target is a cluster.
         has_labels: Whether the policy can wait for labels.
         labels: How labels arrive.
+        is_batch: Whether the model only scores batches.
 
     Raises:
         ModelNotFoundError: The model is not registered.
@@ -104,6 +132,7 @@ def write_deployment(
         PackageError: The package of the version is missing or damaged.
     """
     require_name(name)
+    check_batch_option(is_batch=is_batch, has_labels=has_labels)
     with choose_installation(target).open_served_registry(workspace) as registry:
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
@@ -120,6 +149,7 @@ def write_deployment(
         namespace=namespace,
         needs_token=needs_token,
         has_labels=has_labels,
+        is_batch=is_batch,
     )
     try:
         with file.open("x", encoding="utf-8") as created:
@@ -134,9 +164,19 @@ def write_deployment(
         ) from None
     report_draft(target, str(file), gate, labels)
     steps: list[tuple[str, ...]] = [] if target.is_cluster else [("up",)]
-    steps += [("token", "create", name, "CLIENT")] if needs_token else []
+    steps += [("token", "create", name, "CLIENT")] if needs_token and not is_batch else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
     return f"created {file}; run " + join_texts(", then ", hints)
+
+
+def check_batch_option(*, is_batch: bool, has_labels: bool) -> None:
+    """Raise `SpecError` for a batch policy without labels."""
+    if is_batch and not has_labels:
+        raise SpecError(
+            "a batch policy needs labels to find the better model",
+            hint=Text("remove {--batch} or {--no-labels}"),
+            code="ConflictingArguments",
+        )
 
 
 def report_draft(target: Target, subject: str, gate: QualityGate, labels: Labels | None) -> None:
@@ -153,9 +193,14 @@ def draft_spec(package: ModelPackage, labels: Labels | None = None) -> dict[str,
     return build_spec(build_default_gate(package, has_labels=True, labels=labels))
 
 
-def build_spec(gate: QualityGate) -> dict[str, Any]:
+def build_spec(
+    gate: QualityGate, *, has_labels: bool = True, is_batch: bool = False
+) -> dict[str, Any]:
     """Return the `spec` of the default policy, with a placeholder as the model URI."""
-    return dict(parse_value(format_deployment("model", "models:/model/1", gate))["spec"])
+    text = format_deployment(
+        "model", "models:/model/1", gate, has_labels=has_labels, is_batch=is_batch
+    )
+    return dict(parse_value(text)["spec"])
 
 
 def build_default_gate(
@@ -168,7 +213,7 @@ def build_default_gate(
     return add_segments(gate, read_segments(package))
 
 
-def format_deployment(
+def format_deployment(  # noqa: PLR0913 - each fills a part of the template
     name: str,
     uri: str,
     gate: QualityGate,
@@ -178,13 +223,16 @@ def format_deployment(
     namespace: str = "",
     needs_token: bool = False,
     has_labels: bool = True,
+    is_batch: bool = False,
 ) -> str:
     """Return the commented ModelDeployment with the default policy."""
     shown, where = shlex.quote(str(file)), f" -n {namespace}" if namespace else ""
     labels = _WITH_LABELS.format(name=name, where=where) if has_labels else _WITHOUT_LABELS
     gates = (gate, *gate.companions)
+    text = _HEAD + (_BATCH if is_batch else _ONLINE) + (_RECORDING if has_labels else "")
     # Quote the namespace, because YAML reads a name such as `2026` or `no` as another type.
-    return _TEXT.format(
+    return text.format(
+        backtest=_BACKTEST.format(name=name, where=where) if has_labels else "",
         name=name,
         metadata=f'name: {name}, namespace: "{namespace}"' if namespace else f"name: {name}",
         usage=(_IN_CLUSTER if namespace else _ANYWHERE).format(file=shown, where=where),

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from sluice_base.text import Text
 from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
@@ -50,9 +50,6 @@ from sluice.services.rollouts.hypotheses import (
     describe_segment_limits,
     describe_trade_off,
 )
-
-if TYPE_CHECKING:
-    pass
 
 Plan = dict[str, Any]
 _ASSUMED_TRAFFIC = LabelTraffic()
@@ -185,7 +182,7 @@ def _list_steps(spec: Spec) -> Iterator[Plan]:
             "title": step.title,
             "weight": weight,
             "mirror": mirror,
-            "ends": format_step_end(step),
+            "ends": format_step_end(step, spec),
         }
     yield {
         "step": len(spec.strategy.plan) + 1,
@@ -196,20 +193,29 @@ def _list_steps(spec: Spec) -> Iterator[Plan]:
     }
 
 
-def format_step_end(step: Step) -> str:
+def format_step_end(step: Step, spec: Spec) -> str:
     """Describe the condition that ends a step."""
     if step.analysis is not None:
         return _format_analysis_end(step)
+    if backtest := step.backtest:
+        most = format_duration(backtest.max_duration)
+        return (
+            f"with its result; if inconclusive, or after {most}: {backtest.on_inconclusive}"
+            if backtest.source or spec.retraining or spec.recording
+            else "immediately, because it has no source; a later result still counts"
+        )
     if step.pause is not None:
         rest = step.pause.duration
         return "when a user resumes it" if rest is None else f"after {format_duration(rest)}"
-    if step.preview is not None:
-        return "when a tester signs off"
     if step.approval is not None:
         timeout, then = step.approval.timeout, step.approval.on_timeout
         limit = "" if timeout is None else f"; after {format_duration(timeout)}: {then}"
         return f"when a user promotes it{limit}"
-    return "when the router confirms the new traffic split"
+    return (
+        "when a tester signs off"
+        if step.preview
+        else "when the router confirms the new traffic split"
+    )
 
 
 def _format_analysis_end(step: Step) -> str:

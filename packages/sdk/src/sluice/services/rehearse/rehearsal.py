@@ -261,6 +261,8 @@ def _format_assumptions(users: Users, plan: TrialPlan, samples: Sequence[TrialSt
     interval = format_seconds(plan.trials[0].poll.total_seconds())
     runs = {sample.runs for sample in samples}
     note = "".join(f" {one}" for one in _list_approximations(plan.trials[0].spec, stable))
+    if plan.trials[0].spec.strategy.backtest:
+        note += " The backtest is skipped, so the shadow waits for new labels."
     count = f"{min(runs)} to {max(runs)}" if len(runs) > 1 else f"{max(runs)}"
     return (
         f"Simulated {count} rollout{'' if runs == {1} else 's'} per candidate, with gates checked"

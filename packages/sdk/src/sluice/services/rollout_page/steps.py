@@ -49,6 +49,8 @@ def describe_step(step: Step) -> str:
     if step.pause is not None:
         duration = step.pause.duration
         return "Pause until resumed" if duration is None else f"Wait {format_duration(duration)}"
+    if step.backtest is not None:
+        return "Backtest on past labels"
     return "Wait for approval" if step.approval else "Preview for testers"
 
 
