@@ -2528,6 +2528,13 @@ spec:
                         one for the other.
                       type: string
                       maxLength: 512
+                    fromBacktest:
+                      description: Whether the verdict and the figures are those of the backtest.
+                      type: boolean
+                    backtestCheck:
+                      description: Why a Safe backtest does not make the gate Safe.
+                      type: string
+                      maxLength: 4096
                     wait:
                       description: Present while the current step waits for the gate.
                       type: object
@@ -2549,7 +2556,8 @@ spec:
                           type: integer
                           minimum: 0
                         code:
-                          description: 'A special need or obstacle: Users, Bursts, DominantUser or LabelMismatch.'
+                          description: 'A special need or obstacle: Users, Bursts, LivePairs, DominantUser
+                            or LabelMismatch.'
                           type: string
                           maxLength: 128
                     lower:
@@ -2582,7 +2590,7 @@ spec:
                     concern:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`,
-                        `Withdrawn` or `Suspected`.'
+                        `NoAnchor`, `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:
@@ -2673,6 +2681,42 @@ spec:
                 maxItems: 64
                 x-kubernetes-list-map-keys: *id004
                 x-kubernetes-list-type: map
+              backtest:
+                description: The backtest of the latest attempt, if it has one.
+                type: object
+                properties:
+                  verdict:
+                    description: Safe, Harm, TradeOff or Inconclusive.
+                    type: string
+                    maxLength: 128
+                  message:
+                    description: The verdict and its reason.
+                    type: string
+                    maxLength: 4096
+                  source:
+                    description: Where the rows came from.
+                    type: string
+                    maxLength: 4096
+                  labels:
+                    description: Labelled rows that are mature and that no model has learned from.
+                    type: integer
+                    minimum: 0
+                  submission:
+                    description: One more than the number of earlier backtests with these rows or this
+                      candidate.
+                    type: integer
+                    minimum: 0
+                  at:
+                    description: When the backtest ran.
+                    type: string
+                    format: date-time
+                  notes:
+                    description: What was left out, and what was assumed.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 4096
+                    maxItems: 12
               history:
                 description: Finished attempts, newest last.
                 type: array

@@ -25,6 +25,7 @@ from sluice_kube.resources import EVENT, Object, name_of, namespace_of
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey
 from sluice_ledger.url import find_sqlite_file, open_ledger
 
 from sluice_operator.backend.interface import Backend
@@ -39,6 +40,7 @@ from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.quota import FAILED_CREATE, QuotaAwareEngine, QuotaRefusals
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import NAMESPACE, NO_LABEL, Settings, settings_of
+from sluice_operator.evidence.backtests import read_backtest
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.comparison import UnknownInterface, compare_models
@@ -102,7 +104,7 @@ class SharedClients:
     has_seldon: bool = True
     server_namespaces: tuple[str, ...] = ()
     loaded_routes: LoadedRoutes = field(default_factory=LoadedRoutes)
-    ledger: EvidenceSource | None
+    ledger: LedgerEvidence | None
     ledger_url: str
     """The URL of the ledger for model servers, or empty if they cannot reach it."""
     ledger_token: LedgerToken | None = None
@@ -130,10 +132,14 @@ class SharedClients:
             pending_work=engine.pending_work,
             read_sources=engine.read_sources,
             compare_models=partial(compare_models, read_interface),
+            read_backtest=partial(read_backtest, self._read_document, read_interface),
             find_outage=counted.find_outage if counted else lambda _: None,
             find_user_traffic=by_user.find_user_traffic if by_user else lambda _: None,
             builtin_metrics=frozenset(sources),
         )
+
+    def _read_document(self, key: DocumentKey) -> str:
+        return self.ledger.read_document(key) if self.ledger else ""
 
     def engine(self, body: Object, spec: Spec) -> Backend:
         """Return the backend of one deployment."""

@@ -77,9 +77,11 @@ def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
 
 
 def _find_need(state: GateState) -> str:
+    past = state.backtest
     needs = {
         "LabelMismatch": describe_mismatch(state.test, state.evidence),
         "DominantUser": is_dominated(state),
+        "LivePairs": past and past.is_safe and past.matches_live is None,
         "Bursts": state.evidence.verdict is Verdict.SAFE,
         "Users": counts_users_once(state) or state.by_user,
     }

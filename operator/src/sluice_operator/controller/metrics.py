@@ -74,7 +74,8 @@ class Deployments(Collector):
                 last = status.history[-1]
                 ended.add_metric((*key, last.outcome.value), last.ended_at.timestamp())
             for name, gate in status.gates.items():
-                gates.add_metric((*key, name, gate.evidence.verdict.value), gate.evidence.samples)
+                evidence = gate.deciding.evidence
+                gates.add_metric((*key, name, evidence.verdict.value), evidence.samples)
             for revision, role in _find_roles(status).items():
                 model = name_model(revision, state.registry)
                 revisions.add_metric((*key, revision.name, model, role), 1)

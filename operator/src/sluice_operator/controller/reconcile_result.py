@@ -39,6 +39,7 @@ RESTARTED = "executed before the operator restarted; see the RolloutRun for the 
 _ABOUT_CANDIDATE = frozenset(
     {
         "Accepted",
+        "Backtested",
         "GateHarm",
         "GateSafe",
         "Paused",
@@ -233,7 +234,7 @@ def _gates_to_list(result: ReconcileResult) -> list[Plain]:
     states = result.after.gates
     return [
         {key: shown[key] for key in _GATE_FIELDS if key in shown}
-        | counts_to_dict(states[name])
+        | counts_to_dict(states[name].deciding)
         | ({"source": sources[name]} if name in sources else {})
         for name, shown in result.view.gates.items()
         if name in asked and name in states

@@ -72,7 +72,7 @@ def _drop_tally(state: GateState) -> GateState:
     if (paired := state.evidence.paired) is None:
         return state
     paired = replace(paired, tally=Tally(since=paired.tally.since, is_partial=True))
-    return replace(state, cursor="", evidence=replace(state.evidence, paired=paired))
+    return replace(state, cursor="", backtest=None, evidence=replace(state.evidence, paired=paired))
 
 
 def _dump(status: Status, spec: Spec | None) -> str:

@@ -8,8 +8,9 @@ from functools import cached_property
 from typing import Any
 
 from sluice_base.times import format_micro_timestamp, format_timestamp
-from sluice_core.api.status import MAX_SHOWN_SEGMENTS, RegistryStatus
+from sluice_core.api.status import MAX_BACKTEST_NOTES, MAX_SHOWN_SEGMENTS, RegistryStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.backtest import WAITING
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_core.text import format_message, to_one_line
 from sluice_core.types import Observation, Revision, ServingStatus, Verdict
@@ -25,6 +26,7 @@ from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.segment_findings import list_findings, list_unjudged_columns
 from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import Message, get_code
+from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.conditions import (
     COMPATIBLE,
@@ -36,7 +38,7 @@ from sluice_operator.rollout.conditions import (
     is_between_attempts,
 )
 from sluice_operator.rollout.follow_up import OVERTURNED
-from sluice_operator.rollout.gates import find_enforced_gates, format_findings
+from sluice_operator.rollout.gates import describe_live_check, find_enforced_gates, format_findings
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
@@ -101,7 +103,9 @@ class StatusView:
         failures = serving.error, serving.route_error, self.stall.message, *troubles
         access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
         reports = external.registry, external.notifications, external.stream, external.governance
-        return (*facts, weight, external.backend, *reports, *failures, *access)
+        backtests = (one.backtest.facts.at for one in self.status.gates.values() if one.backtest)
+        waits = get_code(self.status.message) == WAITING, next(backtests, None)
+        return (*facts, *waits, weight, external.backend, *reports, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
         """Return the status subresource as plain JSON, omitting fields without a value."""
@@ -150,6 +154,7 @@ class StatusView:
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
             "gates": add_waits(spec, status, gates) or (body.get("status") or {}).get("gates"),
+            "backtest": self._show_backtest(body),
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
@@ -160,6 +165,22 @@ class StatusView:
             ),
         }
         return _without_none(shown)
+
+    def _show_backtest(self, body: Object) -> Plain | None:
+        """Return the attempt's backtest, which stays visible until the next attempt."""
+        is_over = not (self.status.on_trial or self.status.phase is Phase.ROLLING_BACK)
+        if is_over or self.spec.strategy.backtest is None:
+            return (body.get("status") or {}).get("backtest") if is_over else None
+        found = summarize_backtest(self.spec, self.status)
+        return found and {
+            "verdict": found.verdict,
+            "message": format_message(found.message),
+            "source": format_message(found.facts.source),
+            "labels": found.facts.labels,
+            "submission": found.facts.submission,
+            "at": format_timestamp(found.facts.at),
+            "notes": list(map(format_message, found.facts.notes[:MAX_BACKTEST_NOTES])),
+        }
 
     def _keep_checks(self, body: Object) -> tuple[Condition, ...]:
         """Return the conditions, plus the last attempt's checks if they are about this model."""
@@ -435,7 +456,7 @@ def _verdict(spec: Spec, status: Status) -> str | None:
     if not gates or not _is_judging(status):
         return None
     states = (status.gates.get(gate.name) for gate in gates)
-    verdicts = [state.evidence.verdict for state in states if state]
+    verdicts = [state.deciding.evidence.verdict for state in states if state]
     if Verdict.HARM in verdicts:
         return Verdict.HARM.value
     safe = verdicts.count(Verdict.SAFE)
@@ -447,6 +468,12 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
     shown: Plain = {"name": gate.name, "role": gate.role.value, "metric": gate.metric.value}
     if state is None:
         return shown | {"verdict": Verdict.INCONCLUSIVE.value, "samples": 0}
+    shown |= {
+        "message": format_message(format_findings(state)),
+        "fromBacktest": state.rests_on_backtest or None,
+        "backtestCheck": describe_live_check(state) or None,
+    }
+    state = state.deciding
     evidence, concern = state.evidence, get_concern(gate, state)
     effect = estimate_effect(state.test, evidence)
     return _without_none(
@@ -460,7 +487,6 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
             "upper": rounded(effect.hi),
             "eHarm": rounded(evidence.e_harm),
             "eSafe": rounded(evidence.e_safe),
-            "message": format_message(format_findings(state)),
             "burstSize": rounded(find_burst_size(evidence.bursts)),
             "warningCode": get_code(find_warning(state.test, evidence)) or None,
             "concern": concern and concern.value,

@@ -27,6 +27,7 @@ from sluice_core.text import format_count
 from sluice_core.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey
 from sluice_ledger.queries import SkewOutcomesQuery
 from sluice_ledger.records import (
     BinnedScores,
@@ -626,6 +627,13 @@ class LedgerEvidence:
         if question.comparison == Comparison.PAIRED:
             return f"ledger: {call}({stable}, {candidate})" if call else ""
         return f"ledger: {call}({stable}), {call}({candidate})" if call else ""
+
+    def read_document(self, key: DocumentKey) -> str:
+        """Return a document's body, or "" if it is missing. The gates report an outage."""
+        with suppress(LedgerError, OSError):
+            if self._ledger is not None and (found := self._ledger.get_document(key)):
+                return found.body
+        return ""
 
     def withdraw_tags(self, name: str) -> None:
         """Withdraw the segment policies of a deployment. After an error, the next call retries."""

@@ -21,6 +21,8 @@ class Concern(StrEnum):
     """Some of the candidate's predictions are so large that the gate limits them."""
     CUMULATIVE_LOSS = "CumulativeLoss"
     """The candidate and earlier promotions together lose more than the margin."""
+    NO_ANCHOR = "NoAnchor"
+    """The candidate cannot be compared with the best earlier model."""
     WITHDRAWN = "Withdrawn"
     """Later or corrected labels have removed the proof of safety."""
     SUSPECTED = "Suspected"

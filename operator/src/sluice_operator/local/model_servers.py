@@ -179,7 +179,7 @@ class ModelServer:
             has_views=self._has_views,
             objective=_load_objective(model),
         )
-        self._declared = ModelInterface.model_validate(interface)
+        self._declared = ModelInterface.model_validate(interface | {"digest": _load_digest(model)})
 
     def _read_outputs(self) -> None:
         """Read the outputs from the V2 metadata, because only the loaded model knows them."""
@@ -266,6 +266,13 @@ def _load_objective(model: Path) -> Objective | None:
 def _load_views(model: Path) -> PackagedViews | None:
     file = model / VIEWS
     return PackagedViews.model_validate_json(file.read_bytes()) if file.exists() else None
+
+
+def _load_digest(model: Path) -> str:
+    try:
+        return read_manifest(model).digest
+    except (OSError, PackageError):
+        return ""
 
 
 def _load_segments(model: Path) -> tuple[SegmentColumn, ...]:

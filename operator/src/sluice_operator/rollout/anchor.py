@@ -1,9 +1,13 @@
 """Keeps the best proven model as a second baseline, so that small losses cannot add up."""
 
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.phase import Outcome
 from sluice_core.types import Revision
 
+from sluice_operator.judge.backtest import proves_change
+from sluice_operator.rollout.backtest import find_required_gates
+from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.status import Status
 
 
@@ -17,6 +21,17 @@ def choose_anchor(spec: Spec, status: Status, outcome: Outcome) -> Revision | No
     if status.going_back:
         earlier = (one for one in status.history if one.revision == status.candidate)
         return next((one.anchor for one in earlier), None)
-    if spec.strategy.backtest is None or status.accepted or status.candidate == status.anchor:
+    if spec.strategy.backtest is None or status.candidate == status.anchor:
         return None
-    return status.anchor or status.stable
+    gates = find_required_gates(spec)
+    main = next((gate for gate in gates if gate.on_harm is not OnHarm.PAUSE), None)
+    if main is None or any(status.has_accepted(gate.name) for gate in gates):
+        return None
+    return None if _is_best(main, status) else status.anchor or status.stable
+
+
+def _is_best(gate: Gate, status: Status) -> bool:
+    state = get_gate_state(gate, status)
+    if state.backtest and state.backtest.is_safe and state.backtest.is_best:
+        return True
+    return status.anchor is None and proves_change(state.test, state.evidence, is_gain=True)

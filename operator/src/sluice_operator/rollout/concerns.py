@@ -25,6 +25,7 @@ _FINDINGS = {
     Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
     Concern.OUTLIERS: "found predictions that are over 100 times as large as the usual ones",
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
+    Concern.NO_ANCHOR: "cannot compare the candidate with the best earlier model",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
     Concern.SUSPECTED: "suspects harm or a trade-off, and needs more labels",
 }
@@ -36,6 +37,7 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
     """Return the concern of one gate, whether or not it is accepted."""
     if state is None:
         return None
+    state = state.deciding
     if state.evidence.verdict is Verdict.HARM and gate.on_harm is OnHarm.PAUSE:
         return Concern.HARM
     return state.evidence.paired.concern if state.evidence.paired else None
@@ -109,6 +111,10 @@ def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Mess
 
 
 def _format_figures(state: GateState, concern: Concern) -> str:
+    if state.backtest and state.rests_on_backtest:
+        is_about_anchor = concern in {Concern.CUMULATIVE_LOSS, Concern.NO_ANCHOR}
+        found = is_about_anchor and state.backtest.obstacle
+        return f"in the backtest, {found or _format_figures(state.deciding, concern)}"
     figures, paired = summarize(state.test, state.evidence), state.evidence.paired
     if paired and concern is Concern.CUMULATIVE_LOSS:
         return (

@@ -248,7 +248,7 @@ def _gates_passing(spec: Spec, status: Status) -> Condition:
         return Condition(type="GatesPassing", status=None, reason="NoCandidate", message=message)
     if harm is not None:
         state = status.gates[harm.name]
-        message = f"{harm.name}: {explain_gate(state)}"
+        message = f"{harm.name}: {explain_gate(state.deciding)}"
     elif concerns := find_concerns(spec, status, Concern.SUSPECTED):
         found = format_concerns(status.gates, concerns)
         return Condition(type="GatesPassing", status=False, reason="TradeOff", message=found)

@@ -65,9 +65,17 @@ def _select_fields(version: int) -> dict[str, Any]:
         evidence=evidence,
         coverage=_each(_fields("matured labelled wrong users")),
         error=has_texts,
+        backtest=_fields(
+            "terms concern is_best has_passed matches_live",
+            facts=_fields("at stable anchor rows labels submission"),
+            evidence=_fields("verdict samples paired"),
+        ),
     )
     attempt = _fields(
-        "number outcome peak_weight ended_at losses", revision=revision, cause=has_texts
+        "number outcome peak_weight ended_at losses",
+        revision=revision,
+        anchor=revision,
+        cause=has_texts,
     )
     follow_up = _fields("baseline attempt until", gates=_each(_fields("ignored", state=gate)))
     return _fields(

@@ -52,7 +52,7 @@ def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
     gates = {
         gate.name: FollowedGate(
             query=replace(queries[gate.name], gate=_PREFIX + gate.name, cursor="", tagged=()),
-            state=get_gate_state(gate, status),
+            state=replace(get_gate_state(gate, status), backtest=None),
             ignored=(
                 *(one for one in Concern if status.has_accepted(gate.name, one)),
                 *(() if needs_proof(spec, gate) else (Concern.WITHDRAWN,)),

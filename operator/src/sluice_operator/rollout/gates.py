@@ -29,6 +29,7 @@ from sluice_core.tally import Tally
 from sluice_core.text import format_count
 from sluice_core.types import Verdict, Window
 
+from sluice_operator.judge.backtest import MIN_LIVE_PAIRS, count_pairs, describe_distances
 from sluice_operator.judge.burst_proof import is_safe_despite_bursts
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
@@ -49,7 +50,7 @@ from sluice_operator.rollout.users import (
     is_dominated,
 )
 
-_WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN)
+WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN)
 """Accepting one of these replaces the proof. After any other, the gate is judged on new terms."""
 
 
@@ -197,7 +198,7 @@ def find_blocking(spec: Spec, status: Status, names: Iterable[str], to: int) -> 
 
     def is_blocking(name: str) -> bool:
         if get_verdict(status, name) is not Verdict.SAFE:
-            return not status.has_accepted(name, *_WAIVED)
+            return not status.has_accepted(name, *WAIVED)
         gate, state = spec.gate(name), status.gates[name]
         has_waited = any(name in step.analysis.gates for step in plan if step.analysis)
         is_last = name in awaited - later if has_waited else to >= len(plan)
@@ -239,7 +240,32 @@ def _hint_evidence(state: GateState | None) -> str:
     if state.evidence.verdict is Verdict.SAFE:
         return f"needs more requests to rule out bursts of {state.test.max_burst} failures"
     hint = "needs new users, because each user counts once" if counts_users_once(state) else ""
-    return "; ".join(filter(None, (_hint_labels(state), hint)))
+    past = state.backtest
+    if past and past.is_safe and past.matches_live is None:
+        return describe_live_check(state)
+    return "; ".join(filter(None, (describe_live_check(state), _hint_labels(state), hint)))
+
+
+def describe_live_check(state: GateState) -> str:
+    """Return why a Safe backtest does not make the gate Safe, or "" if it does or there is none."""
+    past = state.backtest
+    if (
+        past is None
+        or not past.is_safe
+        or state.deciding.evidence.verdict is not Verdict.INCONCLUSIVE
+    ):
+        return ""
+    if past.matches_live is None:
+        pairs = count_pairs(state.evidence)
+        need = (
+            f"{pairs} of at least {MIN_LIVE_PAIRS}"
+            if pairs < MIN_LIVE_PAIRS
+            else f"{pairs:,} so far"
+        )
+        return f"Safe in the backtest; needs more live predictions ({need}), but no labels"
+    why = describe_distances(past.test, past.evidence, state.evidence)
+    why = "the live results contradict it" if past.matches_live else why
+    return f"the Safe backtest does not count, because {why}"
 
 
 def _hint_labels(state: GateState) -> str:
@@ -275,7 +301,9 @@ def find_objectives(spec: Spec) -> tuple[str, ...]:
 
 def format_findings(state: GateState) -> str:
     """Describe a gate's findings in one sentence."""
-    said = explain_gate(state)
+    said = explain_gate(state.deciding)
+    if state.rests_on_backtest:
+        return Message("BacktestFindings", f"in the backtest, {said}", detail=said)
     if users := count_unique_users(state):
         text = f"{said}; {format_count(users, 'user')}, each counted once"
         return Message("FindingsOfUsers", text, users=users, detail=said)
@@ -291,7 +319,7 @@ def format_verdict(name: str, state: GateState) -> Message:
     """Describe a gate that has proven harm or safety."""
     findings = format_findings(state)
     text = f"Gate {name}: {findings}"
-    if state.evidence.verdict is Verdict.HARM:
+    if state.deciding.evidence.verdict is Verdict.HARM:
         return Message("GateHarm", text, gate=name, detail=findings)
     return Message("GateSafe", text, gate=name, detail=findings)
 
@@ -299,4 +327,4 @@ def format_verdict(name: str, state: GateState) -> Message:
 def get_verdict(status: Status, name: str) -> Verdict:
     """Return a gate's verdict. A gate that has not been queried is inconclusive."""
     state = status.gates.get(name)
-    return state.evidence.verdict if state else Verdict.INCONCLUSIVE
+    return state.deciding.evidence.verdict if state else Verdict.INCONCLUSIVE

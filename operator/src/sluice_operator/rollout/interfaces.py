@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Protocol
 
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import Backtest
 from sluice_core.types import (
     DesiredTraffic,
     GateQuery,
@@ -64,6 +65,8 @@ class Clients:
     """Returns the package location of each revision, if the engine records it."""
     compare_models: Callable[[Spec, str, str], ModelComparison | None] = lambda *_: None
     """Compares the interfaces of two revisions, given stable's name first."""
+    read_backtest: Callable[[str, str, str], Backtest | None] = lambda *_: None
+    """Returns the latest backtest, given the names of the deployment, stable and the candidate."""
     find_outage: Callable[[str], Outage | None] = lambda _: None
     """Returns a revision's latest requests if it rejected or failed nearly all of them."""
     find_user_traffic: Callable[[str], UserTraffic | None] = lambda _: None

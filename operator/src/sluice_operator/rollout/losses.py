@@ -30,6 +30,8 @@ def compute_losses(status: Status, outcome: Outcome) -> Losses:
         paired = state.evidence.paired
         if paired and status.has_accepted(name):
             losses.pop(_name_unit(state.test), None)
+        elif state.backtest and state.rests_on_backtest:
+            losses[_name_unit(state.test)] = round(state.backtest.total_loss, _DIGITS)
         elif paired and state.evidence.verdict is Verdict.SAFE:
             losses[_name_unit(state.test)] = _add_up(paired)
     return tuple((metric, loss) for metric, loss in sorted(losses.items()) if loss > 0)

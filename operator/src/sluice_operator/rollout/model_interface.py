@@ -72,3 +72,5 @@ class ModelInterface(BaseModel):
     has_views: bool = False
     objective: ObjectiveInterface | None = None
     """None if the model server is from an earlier release."""
+    digest: str = ""
+    """The digest of the package. Empty if the model server is from an earlier release."""

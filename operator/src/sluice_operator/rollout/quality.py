@@ -50,6 +50,8 @@ def assess_quality(
     if concerns := find_concerns(spec, status, Concern.SUSPECTED):
         return Message("QualityTradeOff", format_concerns(status.gates, concerns))
     states = {gate.name: get_gate_state(gate, status) for gate in _select_main(gates, status)}
+    bases = {name: " in a backtest" * one.rests_on_backtest for name, one in states.items()}
+    states = {name: state.deciding for name, state in states.items()}
     verdicts = {name: state.evidence.verdict for name, state in states.items()}
     is_unread = comparison is not None and bool(comparison.unknown) and not comparison.task
     lacks_columns = is_unread and any(
@@ -60,9 +62,10 @@ def assess_quality(
     unknown = _COLUMNS_UNKNOWN if lacks_columns else ""
     if harm := [name for name, verdict in verdicts.items() if verdict is Verdict.HARM]:
         where = _locate_harm(states[harm[0]])
-        return Message("QualityHarm", f"gate {harm[0]} proved that predictions are worse{where}")
+        text = f"gate {harm[0]} proved{bases[harm[0]]} that predictions are worse{where}"
+        return Message("QualityHarm", text)
     if safe := [name for name, verdict in verdicts.items() if verdict is Verdict.SAFE]:
-        text = f"gate {safe[0]} proved that prediction quality is within its margin"
+        text = f"gate {safe[0]} proved{bases[safe[0]]} that prediction quality is within its margin"
         text += _UNCHECKED if _assumes_random_labels(spec.gate(safe[0]), states[safe[0]]) else ""
         text += f", after a user accepted {', '.join(status.accepted)}" if status.accepted else ""
         return Message("QualitySafe", _add_gaps(text, [states[name] for name in safe], unknown))

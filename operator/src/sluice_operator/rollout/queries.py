@@ -75,7 +75,7 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
             classes=classes,
             by=columns.get(gate.name, ()),
             tagged=tagged if status.judged_revision else (),
-            tally=_build_tally_query(gate, status),
+            tally=build_tally_query(gate, status),
             since=since,
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,
@@ -84,7 +84,7 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
     )
 
 
-def _build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
+def build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
     """Return None for a gate that counts labels as they arrive, without the pair log.
 
     Accuracy and MeanAbsoluteError do so if the objective is unknown, or if they began that way.
@@ -142,7 +142,7 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
     guardrail continues, because labels for the canary's predictions may still arrive. No gate is
     queried during a preview. Paired gates continue during the follow-up.
     """
-    followed = tuple(g for g in spec.gates if status.is_following and _build_tally_query(g, status))
+    followed = tuple(g for g in spec.gates if status.is_following and build_tally_query(g, status))
     if status.phase is Phase.BAKING:
         return followed + tuple(
             gate

@@ -9,6 +9,7 @@ from datetime import timedelta
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
 from sluice_core.phase import Phase
 from sluice_core.types import (
@@ -21,6 +22,7 @@ from sluice_core.types import (
 )
 from sluice_kube.errors import SluiceError
 
+from sluice_operator.rollout.backtest import accepts_backtest, is_judged
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.decide import Decision, apply_rules
 from sluice_operator.rollout.engine_failure import (
@@ -152,6 +154,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         else None,
         preview=clients.observe_preview(before.deployment) if before.preview else None,
         sign_off=desired.sign_off,
+        backtest=_read_backtest(spec, before, clients) if objective else None,
         max_outages=MAX_OUTAGES if before.on_trial else 0,
     )
     decision = apply_rules(spec, before, seen)
@@ -168,6 +171,14 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         return replace(result, refused=error)
     memory.failure = NO_FAILURE
     return result
+
+
+def _read_backtest(spec: Spec, status: Status, clients: Clients) -> Backtest | None:
+    """Return a backtest only while it is new to a gate, which keeps the record small."""
+    if not (accepts_backtest(spec, status) and status.stable and status.candidate):
+        return None
+    found = clients.read_backtest(status.deployment, status.stable.name, status.candidate.name)
+    return None if found is None or is_judged(spec, status, found) else found
 
 
 def _has_never_started(status: Status) -> bool:

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Annotated
 
 from pydantic import Field
+from sluice_core.backtest import Backtest
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
 from sluice_core.tally import ModelObjective
 from sluice_core.types import (
@@ -19,10 +20,12 @@ from sluice_core.types import (
     ModelComparison,
     Revision,
     UserTraffic,
+    Verdict,
 )
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.late_harm import SUSPICIOUS_E
 from sluice_operator.judge.pair_evidence import Concern
 
 ALL_TRAFFIC = 100
@@ -54,6 +57,8 @@ class PauseReason(StrEnum):
 
 
 CONCERN_PAUSES = frozenset({PauseReason.TRADE_OFF, PauseReason.OVERTURNED})
+_WITHOUT_LABELS = frozenset({None, Concern.SUSPECTED, Concern.TOTAL_MOVED})
+"""Concerns that live pairs can raise only for lack of the labels that a backtest has."""
 Losses = tuple[tuple[str, float], ...]
 """Metrics, each with a loss in the unit of its margin."""
 
@@ -123,6 +128,34 @@ class Preview:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class GateBacktest:
+    """How one gate has judged the candidate's backtest."""
+
+    facts: Backtest
+    """What was tested, without the sums."""
+    terms: tuple[str, ...]
+    """The segment columns and acceptances with which it was judged."""
+    test: GateHypotheses
+    evidence: Evidence
+    concern: Concern | None = None
+    obstacle: str = ""
+    """What keeps this gate from being Safe, other than its counts."""
+    total_loss: float = 0.0
+    """The loss against the best proven model, in the unit of the margin."""
+    is_best: bool = False
+    """Whether the candidate is proven better than that model."""
+    has_passed: bool = False
+    """Whether the backtest is Safe as a whole."""
+    matches_live: bool | None = None
+    """See `judge.backtest.check_live_pairs`."""
+
+    @property
+    def is_safe(self) -> bool:
+        """Whether only live pairs are needed to make this gate Safe."""
+        return self.has_passed and self.evidence.verdict is Verdict.SAFE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class GateState:
     """The state of one gate in this attempt."""
 
@@ -143,6 +176,29 @@ class GateState:
     """Mature predictions of stable and of the candidate in all counted windows."""
     wanted: float = 0.0
     """SampleRatio: the candidate's expected number of requests in all counted windows."""
+    backtest: Annotated[GateBacktest | None, Field(exclude_if=operator.not_)] = None
+
+    @property
+    def rests_on_backtest(self) -> bool:
+        """Whether the gate's verdict or concern is that of the backtest instead of live labels."""
+        past, live = self.backtest, self.evidence
+        if past is None or live.verdict is Verdict.HARM:
+            return False
+        if past.concern or past.evidence.verdict is Verdict.HARM:
+            return True
+        concern = live.paired.concern if live.paired else None
+        is_contradicted = live.e_harm > SUSPICIOUS_E or concern not in _WITHOUT_LABELS
+        is_open = live.verdict is Verdict.INCONCLUSIVE and not is_contradicted
+        return is_open and past.is_safe and bool(past.matches_live)
+
+    @property
+    def deciding(self) -> "GateState":
+        """The state with the test and the evidence on which the gate's verdict rests."""
+        if self.backtest is None or not self.rests_on_backtest:
+            return self
+        return replace(
+            self, test=self.backtest.test, evidence=self.backtest.evidence, backtest=None
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,8 @@ from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_operator.judge.pairs.table import count_missed_by_stable
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
+from sluice_operator.rollout.backtest import update_backtest
+from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
@@ -66,7 +68,9 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
     status = release_default_columns(spec, _track_missing_metrics(spec, status, seen.now), seen.now)
-    status, events = update_follow_up(spec, status, seen)
+    status, events = update_follow_up(spec, update_backtest(spec, status, seen.backtest), seen)
+    if seen.backtest and (found := summarize_backtest(spec, status)):
+        events = (*events, Event(at=seen.now, reason="Backtested", message=found.message))
     return RuleResult(
         status=status,
         events=(*_build_verdict_events(spec, before, status, seen.now), *events),
@@ -163,6 +167,7 @@ def _count_window(
         seen_at=seen.now,
         coverage=_add_coverage(state.coverage, window.coverage),
         wanted=state.wanted + count_expected(window),
+        backtest=state.backtest,
     )
 
 
@@ -275,8 +280,8 @@ def _build_verdict_events(
         if state is None:
             continue
         old = before.gates.get(gate.name)
-        verdict = state.evidence.verdict
-        if verdict is Verdict.INCONCLUSIVE or (old and old.evidence.verdict is verdict):
+        verdict = state.deciding.evidence.verdict
+        if verdict is Verdict.INCONCLUSIVE or (old and old.deciding.evidence.verdict is verdict):
             continue
         yield Event(
             at=now,

@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import Backtest
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Window
 
@@ -30,6 +31,8 @@ class ShadowRollout:
         self.passes: list[Reconciliation] = []
         self.seconds = 0
         """The time since the latest candidate started."""
+        self.backtest: Backtest | None = None
+        """The latest candidate's backtest."""
         self._world = World()
         self._logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
         """The pairs of each candidate, and when it started."""
@@ -40,6 +43,7 @@ class ShadowRollout:
             self._world.clients,
             evidence=self,
             compare_models=lambda *_: self.comparison,
+            read_backtest=lambda *_: self.backtest,
             builtin_metrics=frozenset(TALLY_METRICS),
         )
         self._settle()
@@ -53,7 +57,7 @@ class ShadowRollout:
         """Start the rollout of a new candidate."""
         model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
         self.spec = self.spec.model_copy(update={"model": model})
-        self._log, self.seconds = SimulatedPairLog(pairs), 0
+        self._log, self.seconds, self.backtest = SimulatedPairLog(pairs), 0, None
         self._logs[build_revision("model", self.spec).name] = self._log, self._world.now
         self._settle()
 

@@ -10,6 +10,7 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
+from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
 from sluice_core.tally import ModelObjective, Tally, TallyQuery, Unpaired
 
@@ -501,6 +502,8 @@ class Observation:
     """Present only during a preview step."""
     sign_off: Annotated[SignOff | None, Field(exclude_if=operator.not_)] = None
     """Present only for the candidate of a strategy with a preview step."""
+    backtest: Annotated[Backtest | None, Field(exclude_if=operator.not_)] = None
+    """The candidate's backtest. Present only in the passes in which the gates must judge it."""
     max_outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """How many outages of both revisions an attempt survives. 0 in records of earlier versions."""
 

@@ -26,4 +26,4 @@ def publish_interface(
         has_views=bool(service.lookup),
         objective=service.objective,
     )
-    INTERFACES.publish(service.settings, interface)
+    INTERFACES.publish(service.settings, interface | {"digest": service.digest})

@@ -12,7 +12,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.status import Attempt, PauseReason, PendingRollback
-from support.rollout.specs import CANDIDATE, NOW, STABLE, status
+from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
 
 
 def past(number):
@@ -88,7 +88,8 @@ def test_an_undo_swaps_the_revisions_and_removes_the_promotion_from_history():
 
 def test_the_history_is_limited_and_has_the_newest_last():
     before = status(history=(past(1), past(2), past(3)))
-    history = add_to_history(before, NOW, Outcome.ROLLED_BACK, "harm", limit=3)
+    limited = spec().model_copy(update={"revision_history_limit": 3})
+    history = add_to_history(before, NOW, Outcome.ROLLED_BACK, "harm", limited)
     assert [attempt.number for attempt in history] == [2, 3, 2]
     assert history[-1] == Attempt(
         number=2,

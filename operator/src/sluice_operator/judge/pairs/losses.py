@@ -30,6 +30,15 @@ def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> 
     return errors
 
 
+class _ScoreLoss(Measure):
+    """A loss of numbers or probabilities. Its values show how far apart the models are."""
+
+    @override
+    def compute_values(self, rows: PairRows) -> FloatArray:
+        gaps: FloatArray = rows.scores - rows.scores[0]
+        return gaps.clip(-rows.outlier_limit, rows.outlier_limit)
+
+
 class Accuracy(Measure):
     """A wrong class loses 1. The margin is a difference."""
 
@@ -70,7 +79,7 @@ class Cost(Measure):
         )
 
 
-class BrierScore(Measure):
+class BrierScore(_ScoreLoss):
     """The squared error of the probability."""
 
     highest = 1.0
@@ -81,7 +90,7 @@ class BrierScore(Measure):
         return np.square(rows.probabilities - rows.mark(labels))
 
 
-class LogLoss(Measure):
+class LogLoss(_ScoreLoss):
     """The negative logarithm of the probability of the true class."""
 
     highest = 6.908  # the loss at `SMALLEST_PROBABILITY`, rounded up
@@ -94,7 +103,7 @@ class LogLoss(Measure):
         return losses
 
 
-class AbsoluteError(Measure):
+class AbsoluteError(_ScoreLoss):
     """The absolute error, up to `error.highest`."""
 
     is_numeric = True
@@ -111,7 +120,7 @@ class AbsoluteError(Measure):
         return errors
 
 
-class SquaredError(Measure):
+class SquaredError(_ScoreLoss):
     """The squared error, with outlying labels clipped."""
 
     is_numeric = True

@@ -342,8 +342,14 @@ def _is_pause_over(spec: Spec, status: Status) -> bool:
         case PauseReason.STABLE_AWAY:
             return not status.stable_away
         case PauseReason.INCONCLUSIVE:
-            return not find_open_gates(spec, status)
+            return _has_verdict(spec, status)
         case PauseReason.UNPROVEN:
             return not find_blocking(spec, status, find_objectives(spec), status.step + 1)
         case _:
             return False
+
+
+def _has_verdict(spec: Spec, status: Status) -> bool:
+    if any(step.backtest for step in spec.strategy.plan[status.step : status.step + 1]):
+        return any(one.backtest and one.backtest.has_passed for one in status.gates.values())
+    return not find_open_gates(spec, status)

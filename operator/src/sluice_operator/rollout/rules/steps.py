@@ -7,10 +7,12 @@ from types import MappingProxyType
 
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
+from sluice_core.backtest import WAITING
 from sluice_core.phase import Outcome, Phase
-from sluice_core.types import Observation, ServingStatus
+from sluice_core.types import Observation, ServingStatus, Verdict
 
 from sluice_operator.message import Message
+from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.concerns import find_open_gates
 from sluice_operator.rollout.gates import (
     find_blocking,
@@ -221,13 +223,36 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
     text = f"No verdict within {format_duration(limit)} from {gates}"
     message = Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
     is_awaited = not set(missing).isdisjoint(analysis.gates)
-    match analysis.on_inconclusive if is_awaited else OnInconclusive.PAUSE:
+    action = analysis.on_inconclusive if is_awaited else OnInconclusive.PAUSE
+    return _end_undecided(spec, status, now, action, message)
+
+
+def _run_backtest(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
+    given, found = step.backtest, summarize_backtest(spec, status)
+    assert given is not None
+    is_optional = given.on_inconclusive is OnInconclusive.PROCEED
+    if (found and found.verdict == Verdict.SAFE) or (is_optional and not spec.starts_backtests):
+        return _finish_step(spec, status, step, now)
+    command = f"`sluice rollout backtest {status.deployment} TABLE`"
+    if found is None and (left := given.max_duration - status.time_in_step(now)) > timedelta(0):
+        who = "the monitor" if spec.starts_backtests else command
+        text = f"Waiting for a backtest from {who}; {format_time_left(left)} left"
+        return stay(status, Message(WAITING, text, seconds=left.total_seconds()))
+    late = f"No backtest within {format_duration(given.max_duration)}; run {command}"
+    message = found.message if found else Message("NoBacktest", late)
+    return _end_undecided(spec, status, now, given.on_inconclusive, message)
+
+
+def _end_undecided(
+    spec: Spec, status: Status, now: datetime, action: OnInconclusive, message: str
+) -> RuleResult:
+    match action:
         case OnInconclusive.PAUSE:
             return pause_rollout(status, now, PauseReason.INCONCLUSIVE, message)
         case OnInconclusive.ROLLBACK:
             return start_rollback(status, now, Outcome.ROLLED_BACK, message)
         case OnInconclusive.PROCEED:
-            return _finish_step(spec, status, step, now)
+            return advance(spec, status, now, to=status.step + 1)
 
 
 def _run_approval(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
@@ -254,7 +279,7 @@ _RUNNERS: Mapping[str, Callable[[Spec, Status, Step, datetime], RuleResult]] = M
         "pause": _run_pause,
         "analysis": _run_analysis,
         "approval": _run_approval,
-        "backtest": _finish_step,
+        "backtest": _run_backtest,
         "preview": _finish_step,  # for an earlier stable revision; see `run_preview` for others
     }
 )

@@ -149,6 +149,7 @@ class RollbackStatus(StatusModel):
     """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
 
 
+MAX_BACKTEST_NOTES = 12
 MAX_SHOWN_SEGMENTS = 48
 """Segments in the status of one gate."""
 
@@ -206,7 +207,7 @@ class GateWait(StatusModel):
     timeout_seconds: Count = 0
     """How long after `step.since` the step times out."""
     code: Word = ""
-    """A special need or obstacle: Users, Bursts, DominantUser or LabelMismatch."""
+    """A special need or obstacle: Users, Bursts, LivePairs, DominantUser or LabelMismatch."""
 
 
 class GateStatus(StatusModel):
@@ -232,6 +233,10 @@ class GateStatus(StatusModel):
     """The candidate's share of bad events in this attempt, if the gate counts them."""
     trade_off: Line | None = None
     """The recall and precision of both revisions, if the candidate trades one for the other."""
+    from_backtest: bool | None = None
+    """Whether the verdict and the figures are those of the backtest."""
+    backtest_check: Text | None = None
+    """Why a Safe backtest does not make the gate Safe."""
     wait: GateWait | None = None
     """Present while the current step waits for the gate."""
     lower: float | None = None
@@ -254,7 +259,8 @@ class GateStatus(StatusModel):
     `UnmirroredLabels` or `EarlierLabels`."""
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
-    Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `Withdrawn` or `Suspected`."""
+    Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `NoAnchor`, `Withdrawn` or
+    `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
@@ -265,6 +271,25 @@ class GateStatus(StatusModel):
     """Why the source provides no data."""
     error_code: Word = ""
     """Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`."""
+
+
+class BacktestStatus(StatusModel):
+    """How the gates have judged the candidate on past labels."""
+
+    verdict: Word = ""
+    """Safe, Harm, TradeOff or Inconclusive."""
+    message: Text = ""
+    """The verdict and its reason."""
+    source: Text = ""
+    """Where the rows came from."""
+    labels: Count = 0
+    """Labelled rows that are mature and that no model has learned from."""
+    submission: Count = 1
+    """One more than the number of earlier backtests with these rows or this candidate."""
+    at: Instant | None = None
+    """When the backtest ran."""
+    notes: tuple[Text, ...] = Field(default=(), max_length=MAX_BACKTEST_NOTES)
+    """What was left out, and what was assumed."""
 
 
 class LossStatus(StatusModel):
@@ -718,6 +743,8 @@ class ModelDeploymentStatus(StatusModel):
         default=(), max_length=64, json_schema_extra={"x-kubernetes-list-map-keys": ["name"]}
     )
     """What each gate has proven."""
+    backtest: BacktestStatus | None = None
+    """The backtest of the latest attempt, if it has one."""
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
     registry: RegistryStatus | None = None

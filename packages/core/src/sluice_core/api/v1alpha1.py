@@ -426,6 +426,12 @@ class Spec(ApiModel):
     revision_history_limit: Annotated[int, Field(ge=1, le=50)] = 10
     """Number of finished attempts to keep in the status."""
 
+    @property
+    def starts_backtests(self) -> bool:
+        """Whether the monitor runs the backtest step, because it has a source of labelled rows."""
+        step, is_monitored = self.strategy.backtest, self.monitor is None or self.monitor.enabled
+        return bool(step and is_monitored and (step.source or self.retraining or self.recording))
+
     def gate(self, name: str) -> Gate:
         """Return the gate with the given name. Admission ensures that it exists."""
         return next(gate for gate in self.gates if gate.name == name)

@@ -176,6 +176,7 @@ def _gate_to_dict(
     window: Window,
 ) -> dict[str, Any]:
     state = replayed.decision.status.gates[gate.name]
+    basis, state = {"fromBacktest": True} if state.rests_on_backtest else {}, state.deciding
     evidence, effect = state.evidence, estimate_effect(state.test, state.evidence)
     return {
         "name": gate.name,
@@ -194,7 +195,8 @@ def _gate_to_dict(
         "eHarm": evidence.e_harm,
         "eHarmNeeded": 1 / get_overall_test(state.test, evidence).alpha_harm,
         "eSafe": evidence.e_safe,
-        "eSafeNeeded": 1 / gate.alpha_safe,
+        "eSafeNeeded": 1 / state.test.alpha_safe,
+        **basis,
         "verdict": evidence.verdict.value,
         **({"concern": concern.value} if (concern := get_concern(gate, state)) else {}),
         **segments_to_dict(state),
@@ -240,10 +242,13 @@ def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator
             yield f"    query: {source}"
         yield f"    this poll: {format_counts(window)}"
         yield f"    total: {explain_gate(state)}"
+        if state.rests_on_backtest:
+            state = state.deciding
+            yield f"    backtest: {explain_gate(state)}"
         if state.evidence.verdict is not Verdict.INCONCLUSIVE:
             alpha = get_overall_test(state.test, state.evidence).alpha_harm
             scope = ", over all segments:" if list_columns(state.evidence) else ""
-            yield f"    now{scope} {format_evidence(state.evidence, alpha, gate.alpha_safe)}"
+            yield f"    now{scope} {format_evidence(state.evidence, alpha, state.test.alpha_safe)}"
         yield from (f"    segment {line}" for line in format_segments(state))
     changes = list(find_counterfactuals(replayed))
     for change in changes:

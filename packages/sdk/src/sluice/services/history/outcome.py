@@ -96,13 +96,18 @@ def _describe_wait(spec: Spec, status: Status) -> str:
 
 
 def _describe_harm(gate: Gate, status: Status) -> str:
-    harm = describe_proven_harm(gate, status.gates[gate.name])
-    return f"gate {gate.name} proved that the candidate {harm}"
+    state = status.gates[gate.name]
+    return f"{_name_proof(gate, state)} {describe_proven_harm(gate, state)}"
+
+
+def _name_proof(gate: Gate, state: GateState) -> str:
+    basis = " in a backtest" if state.rests_on_backtest else ""
+    return f"gate {gate.name} proved{basis} that the candidate"
 
 
 def describe_proven_harm(gate: Gate, state: GateState) -> str:
     """Return the harm that a gate proved, without blaming one segment for a wider loss."""
-    test, evidence = state.test, state.evidence
+    test, evidence = state.deciding.test, state.deciding.evidence
     harmed = [one for one in list_findings(test, evidence) if one.verdict is Verdict.HARM]
     if not harmed:
         return describe_harm(gate)
@@ -118,6 +123,7 @@ def describe_proven_harm(gate: Gate, state: GateState) -> str:
 
 def describe_proven_safety(gate: Gate, state: GateState) -> str:
     """Return the proven limit with the measurement, which can be far better than the limit."""
+    state = state.deciding
     return f"{describe_goal(gate, state)}. Measured {summarize(state.test, state.evidence)}"
 
 
@@ -153,8 +159,8 @@ def _describe_promotion(
     if gate:
         state = status.gates[gate.name]
         safety = describe_proven_safety(gate, state)
-        parts.append(f"gate {gate.name} proved that the candidate {safety}")
-        if gaps := describe_gaps(state.test, state.evidence):
+        parts.append(f"{_name_proof(gate, state)} {safety}")
+        if gaps := describe_gaps(state.deciding.test, state.deciding.evidence):
             parts.append(gaps)
     if any(event.reason == "SteppedByHand" for one in replay for event in one.decision.events):
         parts.append("a user approved or skipped steps")

@@ -158,8 +158,12 @@ def _build_tile(
     state = record.states.get(gate.name) or GateState(test=build_hypotheses(gate))
     if state.seen_at and not state.error:
         record.series.add_point(gate.name, state.seen_at.timestamp(), GatePoint.from_state(state))
+    state = state.deciding
     unit, points = charts.find_unit(gate), record.series.list_points(gate.name)
-    harm, safety = 1 / get_overall_test(state.test, state.evidence).alpha_harm, 1 / gate.alpha_safe
+    harm, safety = (
+        1 / get_overall_test(state.test, state.evidence).alpha_harm,
+        1 / state.test.alpha_safe,
+    )
     has_segments = bool(list_columns(state.evidence))
     segment = 1 / get_segment_alpha(state.test, state.evidence) if has_segments else None
     tile = GateTile(
@@ -188,6 +192,8 @@ def _build_tile(
     if of_segments := [one.bar for one in tile.segments if one.bar]:
         worst = max(of_segments, key=lambda bar: bar.value)
         bars.insert(0, replace(worst, label="Evidence of harm in the worst segment"))
+    if shown.get("fromBacktest"):  # it has no course over time
+        return replace(tile, bars=bars)
     chart = charts.draw_estimate(unit, points, marks)
     if gate.comparison is Comparison.RELATIVE and METRICS[gate.metric].predicate:
         chart = replace(chart, empty=f"No ratio until stable has {METRICS[gate.metric].noun}")

@@ -1,7 +1,7 @@
 """One short line about a gate, without statistics, for terminals and the console."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -42,7 +42,12 @@ def describe_gate(
     gate: Fields, status: Fields | None = None, now: datetime | None = None
 ) -> GateLine:
     """Describe an item of `status.gates`. Omit `status` for an earlier attempt."""
-    status, name = status or {}, gate["name"]
+    line = _describe_state(gate, status or {}, now)
+    return replace(line, text=f"{line.text} (backtest)") if gate.get("fromBacktest") else line
+
+
+def _describe_state(gate: Fields, status: Fields, now: datetime | None) -> GateLine:
+    name = gate["name"]
     is_running = (status.get("pause") or status).get("phase") in TRIAL_PHASES
     concern = describe_concern(gate, status.get("accepted", ()))
     is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
@@ -87,6 +92,9 @@ def measure_wait(status: Fields, now: datetime) -> float | None:
 def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
     wait, unit, spent = gate["wait"], _find_unit(gate), measure_wait(status, now)
     is_early = spent is not None and spent < SETTLING_SECONDS
+    if check := gate.get("backtestCheck"):
+        tone = "active" if wait.get("code") == "LivePairs" else "warn"
+        return GateLine(gate["name"], "Waiting", tone, check)
     for code in (wait.get("code"), gate.get("warningCode")):
         if code in OBSTACLES and not (is_early and code in _EARLY_WARNINGS):
             text, remedy = OBSTACLES[code]

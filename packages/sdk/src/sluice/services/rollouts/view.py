@@ -18,6 +18,7 @@ RolloutView = dict[str, Any]
 SHARE_METRICS = frozenset({Metric.ACCURACY, Metric.DETECTION})
 """The metrics whose segments show a percentage."""
 _CONCERNS: Mapping[str, str] = {
+    Concern.NO_ANCHOR: "No anchor",
     Concern.CUMULATIVE_LOSS: "Cumulative loss",
     Concern.WITHDRAWN: "No longer Safe",
     Concern.SUSPECTED: "Needs more labels",

@@ -37,6 +37,7 @@ from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import prometheus_settings
 from sluice_operator.controller.tracing import export_traces
+from sluice_operator.evidence.backtests import read_backtest
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.comparison import UnknownInterface, compare_models
@@ -185,6 +186,7 @@ def _build_clients(engine: LocalEngine, home: Home) -> Clients:
         evidence=evidence,
         clock=SteadyClock(),
         compare_models=partial(compare_models, read_interface),
+        read_backtest=partial(read_backtest, ledger.read_document, read_interface),
         find_outage=envoy.find_outage,
         find_user_traffic=evidence.find_user_traffic,
         observe_preview=engine.observe_preview,

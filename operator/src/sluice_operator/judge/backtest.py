@@ -1,0 +1,100 @@
+"""Statistics of a backtest: the price of repeats and the check on live pairs."""
+
+from dataclasses import replace
+from math import log, sqrt
+
+from sluice_core.api.metric import Metric
+
+from sluice_operator.judge.e_values import FloatArray
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.pairs import table
+from sluice_operator.judge.pairs.rows import FLAGGED_LEVEL
+from sluice_operator.judge.pairs.sample import UsableTally
+
+MAX_SUBMISSIONS = 10
+"""Candidates that are tuned on earlier results overcome the smaller alpha after more than this."""
+MIN_LIVE_PAIRS = 200
+_ON_CLASSES = frozenset({Metric.ACCURACY, Metric.CLASS_RECALL, Metric.DETECTION, Metric.COST})
+_CLASS_FACTOR, _SCORE_FACTOR = 1.5, 2.0
+"""How much further apart the models may be on live pairs than in the backtest."""
+
+
+def charge_submission(test: GateHypotheses, number: int) -> GateHypotheses:
+    """Return the test of one submission. The alphas of all submissions add up to the gate's."""
+    return replace(test, alpha_safe=test.alpha_safe / (number * (number + 1)))
+
+
+def proves_change(test: GateHypotheses, evidence: Evidence, *, is_gain: bool) -> bool:
+    """Return whether the candidate is proven better, or worse, by any amount."""
+    if evidence.paired is None:
+        return False
+    usable = UsableTally(test, evidence.paired.tally)
+    measure, sample = usable.measure, usable.sample.effective
+    if measure.by_class or not measure.needs_labels:
+        return False
+    if is_gain:
+        return measure.log_within(test, sample, 0.0) >= -log(test.alpha_safe)
+    return measure.log_harm(test, sample, 0.0) >= -log(test.alpha_harm)
+
+
+def check_live_pairs(test: GateHypotheses, past: Evidence, live: Evidence) -> bool | None:
+    """Return whether the models are about as close on live pairs, or None if that is not known yet.
+
+    Otherwise the traffic or its features differ from the backtest's, which then says little.
+    """
+    then, now = _sum_cohorts(past), _sum_cohorts(live)
+    pairs = float(now[table.PAIRS])
+    if pairs < MIN_LIVE_PAIRS:
+        return None
+    on_classes, distance = test.kind in _ON_CLASSES, _measure_distance(test, now)
+    factor = _CLASS_FACTOR if on_classes else _SCORE_FACTOR
+    limit = factor * _measure_distance(test, then) + test.margin / 2 * _find_scale(test, then)
+    if distance > limit:
+        return False
+    noise = (2 * sqrt(distance * pairs) + 3) / pairs if on_classes else 0.0
+    return True if distance + noise <= limit else None
+
+
+def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> str:
+    """Compare how far apart the models are on live pairs and in the backtest."""
+    then, now = (_measure_distance(test, _sum_cohorts(one)) for one in (past, live))
+    if test.kind in _ON_CLASSES:
+        return f"the models disagree on {now:.2%} of the live rows and {then:.2%} of the backtest's"
+    return f"the models differ by {sqrt(now):.3g} on live rows and {sqrt(then):.3g} in the backtest"
+
+
+def count_pairs(evidence: Evidence) -> int:
+    """Return the number of pairs, with or without a label."""
+    return round(_sum_cohorts(evidence)[table.PAIRS])
+
+
+def _sum_cohorts(evidence: Evidence) -> FloatArray:
+    cohorts = evidence.paired.tally.cohorts if evidence.paired else {}
+    total: FloatArray = table.to_matrix(cohorts, table.MAX_COHORTS).sum(axis=0)
+    return total
+
+
+def _measure_distance(test: GateHypotheses, total: FloatArray) -> float:
+    """Return the share of differing classes, or the mean squared difference of the scores."""
+    pairs, _, _, stable, candidate, products = total[table.VALUES]
+    changes = total[table.STRATA][table.LOWER :].sum()
+    summed = changes if test.kind in _ON_CLASSES else max(stable + candidate - 2 * products, 0.0)
+    return float(summed / max(pairs, 1.0))
+
+
+def _find_scale(test: GateHypotheses, total: FloatArray) -> float:
+    """Return the distance that can cost about one unit of the margin."""
+    losses, pairs = total[table.LOSSES], max(total[table.PAIRS], 1.0)
+    _, mean, _, squared, *_ = losses / max(losses[0], 1.0)
+    flagged = total[table.STRATA][FLAGGED_LEVEL] / pairs
+    scales: dict[str, float] = {
+        Metric.DETECTION: flagged,
+        Metric.COST: flagged,
+        Metric.BRIER_SCORE: mean,
+        Metric.LOG_LOSS: mean / 4,
+        Metric.MEAN_SQUARED_ERROR: mean,
+        Metric.MEAN_ABSOLUTE_ERROR: mean if test.in_target_unit else squared,
+        Metric.PREDICTED_TOTAL: test.margin * (total[table.VALUES][1] / pairs) ** 2,
+    }
+    return float(scales.get(test.kind, 1.0))

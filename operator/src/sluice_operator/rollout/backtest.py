@@ -1,0 +1,217 @@
+"""Judges a candidate's backtest with the gates of the rollout."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.backtest import Backtest, BacktestSums
+from sluice_core.tally import Tally
+from sluice_core.types import Verdict
+
+from sluice_operator.judge.backtest import (
+    MAX_SUBMISSIONS,
+    charge_submission,
+    check_live_pairs,
+    proves_change,
+)
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.table import CLASSES
+from sluice_operator.judge.pairs.update import update_pairs
+from sluice_operator.judge.segments import list_columns
+from sluice_operator.rollout.concerns import needs_proof
+from sluice_operator.rollout.gates import WAIVED, can_tally, find_enforced_gates, get_gate_state
+from sluice_operator.rollout.losses import get_earlier_loss
+from sluice_operator.rollout.queries import build_tally_query
+from sluice_operator.rollout.status import GateBacktest, GateState, Status
+from sluice_operator.rollout.users import is_dominated
+
+_OUTDATED = "the gate or the anchor has changed since the backtest; run it again"
+_WORN_OUT = (
+    f"these rows or this candidate have been in {MAX_SUBMISSIONS} backtests already; use newer rows"
+)
+
+
+def accepts_backtest(spec: Spec, status: Status) -> bool:
+    """Return whether a backtest counts for the current candidate."""
+    return status.on_trial and not status.going_back and spec.strategy.backtest is not None
+
+
+def list_backtest_gates(spec: Spec) -> tuple[Gate, ...]:
+    """Return the gates that can be judged on past rows."""
+    return tuple(filter(can_tally, spec.gates))
+
+
+def find_required_gates(spec: Spec) -> tuple[Gate, ...]:
+    """Return the gates that must be Safe for a Safe backtest."""
+    gates = [gate for gate in find_enforced_gates(spec) if gate in list_backtest_gates(spec)]
+    awaited = tuple(gate for gate in gates if needs_proof(spec, gate))
+    return awaited or tuple(gate for gate in gates if gate.on_harm is not OnHarm.PAUSE)
+
+
+def is_judged(spec: Spec, status: Status, backtest: Backtest) -> bool:
+    """Return whether every gate has judged this backtest on its current terms."""
+    states = (get_gate_state(gate, status) for gate in list_backtest_gates(spec))
+    return all(
+        one.backtest is not None
+        and (one.backtest.facts.at, one.backtest.terms) == (backtest.at, _list_terms(status, one))
+        for one in states
+    )
+
+
+def _list_terms(status: Status, state: GateState) -> tuple[str, ...]:
+    return (*list_columns(state.evidence), *status.accepted)
+
+
+def judge_backtest(spec: Spec, status: Status, backtest: Backtest) -> Status:
+    """Return the status in which every gate on labelled pairs has judged the backtest."""
+    gates, required = list_backtest_gates(spec), find_required_gates(spec)
+    found = {one.name: _judge(one, status, backtest, is_required=one in required) for one in gates}
+    has_passed = bool(required) and not list_objections(spec, status, found)
+    states = {
+        gate.name: replace(
+            get_gate_state(gate, status), backtest=replace(found[gate.name], has_passed=has_passed)
+        )
+        for gate in gates
+    }
+    return replace(status, gates={**status.gates, **states})
+
+
+def list_objections(
+    spec: Spec, status: Status, found: Mapping[str, GateBacktest]
+) -> tuple[str, ...]:
+    """Return the enforced gates that keep a backtest from being Safe."""
+    required = find_required_gates(spec)
+
+    def objects(gate: Gate) -> bool:
+        one = found[gate.name]
+        paired, verdict = one.evidence.paired, one.evidence.verdict
+        if paired is None:
+            return True
+        if status.has_accepted(gate.name, *WAIVED):
+            return False
+        if paired.concern and not status.has_accepted(gate.name, paired.concern):
+            return True
+        # A guardrail that can use none of the labels has not had its chance to find harm.
+        needs_safe = gate in required or bool(one.obstacle) or not one.evidence.samples
+        return verdict is Verdict.HARM or (needs_safe and verdict is not Verdict.SAFE)
+
+    gates = (gate for gate in find_enforced_gates(spec) if gate.name in found)
+    return tuple(gate.name for gate in gates if objects(gate))
+
+
+def _judge(gate: Gate, status: Status, backtest: Backtest, *, is_required: bool) -> GateBacktest:
+    state, sums = get_gate_state(gate, status), _find_sums(gate, status, backtest)
+    test = charge_submission(state.test, backtest.submission)
+    columns = (
+        replace(one, segments=(), untagged=0, untagged_waiting=0) for one in state.evidence.segments
+    )
+    found = GateBacktest(
+        facts=replace(backtest, sums=()),
+        terms=_list_terms(status, state),
+        test=test,
+        evidence=Evidence(segments=tuple(columns)),
+    )
+    if sums is None:
+        return replace(found, obstacle="; ".join(backtest.against_safe) or _OUTDATED)
+    has_anchor = is_required and status.anchor is not None and not status.has_accepted(gate.name)
+    earlier = 0.0 if has_anchor else get_earlier_loss(status, gate.name, state)
+    evidence = update_pairs(test, found.evidence, sums.stable, earlier)
+    assert evidence.paired
+    found = replace(
+        found,
+        evidence=evidence,
+        total_loss=earlier + evidence.paired.loss,
+        is_best=proves_change(test, evidence, is_gain=True),
+    )
+    found = _apply_doubts(found)
+    if has_anchor and evidence.verdict is not Verdict.HARM:
+        found = _compare_with_anchor(found, sums.anchor)
+    return _finish(found)
+
+
+def _find_sums(gate: Gate, status: Status, backtest: Backtest) -> BacktestSums | None:
+    is_mature = backtest.maturity >= get_gate_state(gate, status).test.maturity
+    if not is_mature or backtest.anchor != (status.anchor.name if status.anchor else ""):
+        return None
+    wanted = gate.metric, build_tally_query(gate, status)
+    return next((one for one in backtest.sums if (one.metric, one.query) == wanted), None)
+
+
+def _apply_doubts(found: GateBacktest) -> GateBacktest:
+    """Remove the findings that the rows cannot support."""
+    facts, evidence = found.facts, found.evidence
+    concern = evidence.paired.concern if evidence.paired else None
+    if facts.against_harm and (concern or evidence.verdict is Verdict.HARM):
+        return _withhold(found, "; ".join(facts.against_harm), None)
+    reasons = (*facts.against_safe, *([_WORN_OUT] if facts.submission > MAX_SUBMISSIONS else []))
+    if reasons and evidence.verdict is not Verdict.HARM:
+        return _withhold(found, "; ".join(reasons), concern)
+    return found
+
+
+def _compare_with_anchor(found: GateBacktest, tally: Tally | None) -> GateBacktest:
+    """Require the margin against the anchor too. A clear loss to it needs an acceptance."""
+    facts, is_safe = found.facts, found.evidence.verdict is Verdict.SAFE
+    if tally is None:
+        why = f"the anchor {facts.anchor} is unusable: {facts.anchor_problem}"
+        return _withhold(found, why, Concern.NO_ANCHOR) if is_safe else found
+    test = replace(found.test, tolerance=found.test.margin)
+    evidence = update_pairs(test, Evidence(), tally, 0.0)
+    assert evidence.paired
+    loss, is_best = evidence.paired.loss, proves_change(test, evidence, is_gain=True)
+    found = replace(found, total_loss=loss, is_best=is_best)
+    concern = found.evidence.paired.concern if found.evidence.paired else None
+    if evidence.e_safe * test.alpha_safe >= 1 or concern not in {None, Concern.SUSPECTED}:
+        return found
+    why = (
+        f"it is not proven to be within the margin of {test.margin:g} of the anchor"
+        f" {facts.anchor}, to which it loses about {loss:.3g}"
+    )
+    has_lost = loss > test.margin / 2 and proves_change(test, evidence, is_gain=False)
+    if has_lost and not facts.against_harm:
+        return _withhold(found, why, Concern.CUMULATIVE_LOSS)
+    return _withhold(found, why, None) if is_safe else found
+
+
+def _withhold(found: GateBacktest, obstacle: str, concern: Concern | None) -> GateBacktest:
+    assert found.evidence.paired
+    paired = replace(found.evidence.paired, concern=concern)
+    evidence = replace(found.evidence, verdict=Verdict.INCONCLUSIVE, paired=paired)
+    return replace(found, evidence=evidence, obstacle=obstacle)
+
+
+def _finish(found: GateBacktest) -> GateBacktest:
+    """Set the concern that stops a rollout, and drop the sums that the segments already have."""
+    paired = found.evidence.paired
+    assert paired
+    groups = {name: one for name, one in paired.tally.groups.items() if name == CLASSES}
+    paired = replace(paired, tally=replace(paired.tally, groups=groups))
+    concern = None if paired.concern is Concern.SUSPECTED else paired.concern
+    return replace(found, concern=concern, evidence=replace(found.evidence, paired=paired))
+
+
+def update_backtest(spec: Spec, status: Status, backtest: Backtest | None) -> Status:
+    """Judge a new backtest, and compare a Safe one with the live pairs."""
+    if backtest is not None:
+        status = judge_backtest(spec, status, backtest)
+    if not status.on_trial or not any(state.backtest for state in status.gates.values()):
+        return status
+    is_wanted = accepts_backtest(spec, status)
+    gates = {
+        name: replace(state, backtest=_check_live(state) if is_wanted else None)
+        for name, state in status.gates.items()
+    }
+    return replace(status, gates=gates)
+
+
+def _check_live(state: GateState) -> GateBacktest | None:
+    """Keep a match until live pairs contradict it, so that the last few pairs cannot undo it."""
+    past = state.backtest
+    if past is None or not past.is_safe:
+        return past
+    found = (
+        None if is_dominated(state) else check_live_pairs(past.test, past.evidence, state.evidence)
+    )
+    return past if found is None and past.matches_live else replace(past, matches_live=found)

@@ -1,0 +1,82 @@
+"""Summarizes how the gates have judged a backtest."""
+
+from dataclasses import dataclass
+
+from sluice_core.api.gate import OnHarm
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import Backtest
+from sluice_core.text import format_count
+from sluice_core.types import Verdict
+
+from sluice_operator.judge.label import describe_mismatch
+from sluice_operator.judge.pairs.findings import describe_label_problem
+from sluice_operator.judge.segment_findings import describe_gaps, find_harmed_segment
+from sluice_operator.judge.verdict import summarize
+from sluice_operator.message import Message
+from sluice_operator.rollout.backtest import (
+    find_required_gates,
+    list_backtest_gates,
+    list_objections,
+)
+from sluice_operator.rollout.gates import get_gate_state
+from sluice_operator.rollout.status import GateBacktest, Status
+
+TRADE_OFF = "TradeOff"
+
+
+@dataclass(frozen=True, slots=True)
+class BacktestFinding:
+    """The result of a whole backtest."""
+
+    facts: Backtest
+    verdict: str
+    """A `Verdict`, or `TRADE_OFF`."""
+    reason: str
+
+    @property
+    def message(self) -> Message:
+        """One sentence with the verdict and its reason."""
+        labels = f" on {format_count(self.facts.labels, 'label')}" if self.facts.labels else ""
+        result = "found a trade-off" if self.verdict == TRADE_OFF else f"is {self.verdict}"
+        result = "proved harm" if self.verdict == Verdict.HARM else result
+        text = f"The backtest{labels} {result}: {self.reason}"
+        return Message("Backtested", text, verdict=self.verdict, labels=self.facts.labels)
+
+
+def summarize_backtest(spec: Spec, status: Status) -> BacktestFinding | None:
+    """Return the result of the attempt's backtest, if the gates have judged one."""
+    states = ((gate.name, get_gate_state(gate, status)) for gate in list_backtest_gates(spec))
+    found = {name: state.backtest for name, state in states if state.backtest}
+    if not found:
+        return None
+    facts, objections = next(iter(found.values())).facts, list_objections(spec, status, found)
+    harmed = [name for name in objections if found[name].evidence.verdict is Verdict.HARM]
+    deciding = {
+        Verdict.HARM.value: [one for one in harmed if spec.gate(one).on_harm is not OnHarm.PAUSE],
+        TRADE_OFF: [one for one in objections if found[one].concern or one in harmed],
+        Verdict.INCONCLUSIVE.value: list(objections),
+        Verdict.SAFE.value: [one.name for one in find_required_gates(spec) if one.name in found],
+    }
+    for verdict, names in deciding.items():
+        if names:
+            one = found[names[0]]
+            gate = "" if one.obstacle and not one.concern else f"gate {names[0]}: "
+            return BacktestFinding(facts, verdict, gate + (one.obstacle or describe_gate(one)))
+    return BacktestFinding(facts, Verdict.INCONCLUSIVE.value, "no enforced gate uses labels")
+
+
+def describe_gate(found: GateBacktest) -> str:
+    """Give one gate's figures, and what it lacks for a verdict."""
+    test, evidence = found.test, found.evidence
+    if evidence.paired is None:
+        return "not judged"
+    figures = summarize(test, evidence)
+    if evidence.verdict is Verdict.HARM:
+        segment = find_harmed_segment(test, evidence)
+        return f"{figures}; most clearly worse for {segment.name}" if segment else figures
+    need = ""
+    if evidence.verdict is Verdict.INCONCLUSIVE and not (found.obstacle or found.concern):
+        least = f"at least {test.min_samples:,}" if evidence.samples < test.min_samples else "more"
+        need = describe_mismatch(test, evidence) or describe_label_problem(test, evidence)
+        need = need or f"a verdict needs {least}"
+    return "; ".join(filter(None, (figures, need, describe_gaps(test, evidence))))
