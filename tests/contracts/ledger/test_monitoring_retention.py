@@ -1,7 +1,8 @@
 """What retention and erasure delete, and what they keep."""
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from sluice_ledger.queries import SkewOutcomesQuery
 from sluice_ledger.served_rows import RowCheck, SkewVerdict, digest_entity
 from sluice_ledger.sql_monitoring import DAY_SECONDS, EXPIRED_AT_ONCE
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, document_key, queued, reviewed, served, summarized, truth
 from support.ledger.world import Hands, new_database
 from support.tiers import integration
@@ -155,3 +157,18 @@ def test_erasure_finds_served_features_by_request_and_by_entity_key(postgres):
     assert not postgres.query(
         SkewOutcomesQuery(deployment="churn", revision=STABLE, cursor=0)
     ).wrong
+
+
+def test_recorded_inputs_keep_their_labels_and_subjects_after_predictions_expire(store, clock):
+    store.append_predictions(map(answered, "abcde"))
+    store.append_labels([replace(truth("d"), subject="ann")])
+    record_inputs(store, "churn", {"age": [1, 2, 3, 4, 5]}, ids="abcde")
+    store.append_labels([truth("a"), truth("b"), replace(truth("e"), subject="ann")])
+    pass_days(store, clock, 60)
+    if isinstance(store, SqliteLedger):
+        store.expire(timedelta(days=30))
+    late = [truth("a", "0"), truth("b", "0", correction=True), truth("c")]
+    result = store.take_labels(late, answered_only=True)
+    erased = store.erase("ann")
+    assert (result.unanswered, erased.predictions, erased.recorded_inputs) == (0, 0, 2)
+    assert store.read_inputs("churn", 0).blocks[0].labels == ["1", "0", "1"]

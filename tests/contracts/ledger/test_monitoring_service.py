@@ -2,13 +2,17 @@
 
 import json
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from itertools import product
 from threading import Thread
 
 import pytest
 from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError
 from sluice_ledger.http_client import HttpLedger
+from sluice_ledger.recorded_inputs import InputBlock
 from sluice_ledger.served_rows import RowCheck, SkewVerdict
+from support.ledger.inputs import record_inputs
 from support.ledger.rows import document_key, queued, reviewed, served, summarized, truth
 from support.ledger.service import TOKENS, Address, service
 from support.ledger.world import new_database
@@ -157,3 +161,28 @@ def test_an_older_service_accepts_plain_labels_and_is_otherwise_reported_as_outd
 def test_a_wrong_url_is_neither_an_outdated_service_nor_a_missing_document(address):
     with HttpLedger(f"{address.url}/wrong") as ledger, pytest.raises(LedgerError, match="404: GET"):
         ledger.get_document(STATE)
+
+
+def test_only_the_review_scope_reads_recorded_inputs(address):
+    empty = InputBlock(deployment="churn", revision="v1", requests=[], types={}, body="{}")
+    readers = {"reviewer", "training"}
+    calls = [
+        (readers, lambda one: one.read_inputs("churn", 0)),
+        (readers, lambda one: one.find_inputs("churn", [("r", 0)])),
+        ({"serving"}, lambda one: one.append_inputs(empty)),
+        ({"serving"}, lambda one: one.report_dropped_inputs("churn", 1, "full")),
+        (set(), lambda one: one.set_recording("churn", None)),
+        (TOKENS.keys() - {"business", "privacy"}, lambda one: one.read_recording("churn")),
+    ]
+    for holder, (allowed, call) in product(TOKENS.keys() - {"all"}, calls):
+        with (
+            address.ledger(holder) as ledger,
+            nullcontext() if holder in allowed else pytest.raises(LedgerError, match="403"),
+        ):
+            call(ledger)
+
+
+@pytest.mark.parametrize("body", ["{", "[]", '{"age": []}', '{"age": [NaN]}', '{"other": [1]}'])
+def test_inputs_that_are_not_a_table_are_rejected(address, body):
+    with address.ledger() as ledger, pytest.raises(LedgerError, match=": 400: "):
+        record_inputs(ledger, "churn", {"age": [1]}, ids="a", body=body)

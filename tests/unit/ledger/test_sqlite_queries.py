@@ -52,7 +52,7 @@ def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
         steps = {step for one in explain for *_, step in connection.execute(one)}
     scans = {step for step in steps if "SCAN" in step and not re.search("CONSTANT|VALUES", step)}
     tables = {step.split()[1] for step in scans}
-    first_row_only = {"erased", "erased_subject"}
+    first_row_only = {"erased", "erased_subject", "recording"}
     small = {"position", "wanted", "asked", "json_each", "namespace", "subject_key"}
     assert tables == small | first_row_only
 

@@ -3,20 +3,25 @@
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, RootModel, model_validator
+from pydantic_core import from_json
 
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.erasure import MAX_SUBJECTS, ErasureList
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
 from sluice_ledger.prediction_log import PredictionPage
+from sluice_ledger.recorded_inputs import MAX_BLOCK_ROWS, MAX_FOUND_ROWS
 from sluice_ledger.served_rows import SkewVerdict, WaitingPage
 from sluice_ledger.validation import (
     EntityDigest,
+    InputFields,
     KpiEventRecord,
     LabelRecord,
     Name,
     PredictionRecord,
+    Row,
     Subject,
     TargetRecord,
+    Text,
 )
 
 PREDICTIONS = "/v1/predictions"
@@ -36,6 +41,11 @@ REVIEWS = "/v1/reviews"
 MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
 SERVED = "/v1/served-features"
 CHECKS = "/v1/feature-checks"
+RECORDING = "/v1/recording"
+INPUTS = "/v1/inputs"
+INPUT_SEARCH = "/v1/inputs/search"
+DROPPED_INPUTS = "/v1/inputs/dropped"
+INPUT_PATHS = (RECORDING, INPUTS, INPUT_SEARCH, DROPPED_INPUTS)
 PREDICTION_LOG = "/v1/prediction-log"
 AUDIT_ENTRIES = "/v1/audit/entries"
 AUDIT_REDACTIONS = "/v1/audit/redactions"
@@ -181,6 +191,8 @@ class ErasureOut(_Said):
     """Rows deleted from the review queue. Omitted if 0."""
     served_rows: int = 0
     """Rows deleted from the log of served features. Omitted if 0."""
+    recorded_inputs: int = 0
+    """Rows deleted from the recorded inputs. Omitted if 0."""
 
 
 _Subjects = Annotated[list[Subject], Field(max_length=MAX_SUBJECTS)]
@@ -289,6 +301,68 @@ class ChecksOut(_Said):
     """The number of rows that had no verdict before."""
 
     new: int
+
+
+class RecordingPolicyIn(BaseModel):
+    """The values of `spec.recording`."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    sample_rate: Annotated[float, Field(gt=0, le=1)]
+    max_bytes: Annotated[int, Field(ge=0, lt=2**63)]
+    retention_seconds: Annotated[float, Field(gt=0, le=1e13)]
+
+
+class RecordingIn(BaseModel):
+    """A deployment's policy, or null to stop recording."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    deployment: Name
+    policy: RecordingPolicyIn | None
+
+
+class InputsIn(InputFields):
+    """The inputs of some requests, which are accepted or rejected together."""
+
+    @model_validator(mode="after")
+    def _require_table(self) -> Self:
+        """Reject a block that a later read or erasure could not process."""
+        columns = from_json(self.body, allow_inf_nan=False)
+        if not isinstance(columns, dict) or columns.keys() != self.types.keys():
+            raise ValueError("body must be a JSON object with the columns in types")
+        count = sum(len(rows) for _, _, rows in self.requests)
+        if count > MAX_BLOCK_ROWS or count != sum(len({*rows}) for _, _, rows in self.requests):
+            raise ValueError(f"requests must have at most {MAX_BLOCK_ROWS} rows, all distinct")
+        every = (*columns.values(), *self.subjects)
+        if not all(isinstance(one, list) and len(one) == count for one in every):
+            raise ValueError(f"each column of body and subjects must be an array of length {count}")
+        return self
+
+
+class InputsOut(_Said):
+    """The number of rows that were stored."""
+
+    new: int
+
+
+class DroppedIn(BaseModel):
+    """Sampled rows that a writer could not submit."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    deployment: Name
+    rows: Annotated[int, Field(gt=0, lt=2**40)]
+    problem: Text
+
+
+class InputKeysIn(BaseModel):
+    """Pairs of request ID and row."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    deployment: Name
+    keys: Annotated[list[tuple[Name, Row]], Field(max_length=MAX_FOUND_ROWS, fail_fast=True)]
 
 
 class DocumentOut(_Said):

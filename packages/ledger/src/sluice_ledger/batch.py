@@ -125,6 +125,7 @@ class ErasureResult:
     events: int
     reviews: int = 0
     served_rows: int = 0
+    recorded_inputs: int = 0
 
 
 def sha256_digest(text: str) -> bytes:

@@ -82,6 +82,7 @@ _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
     **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
     **dict.fromkeys(api_types.AUDIT_PATHS, "has no audit log"),
+    **dict.fromkeys(api_types.INPUT_PATHS, "cannot record inputs"),
     api_types.ERASURE_LIST: "has no erasure list",
     api_types.PREDICTION_LOG: "does not support reading the prediction log",
     **{one.path: f"does not support the query {one.path}" for one in QUERIES},
@@ -408,6 +409,7 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
             hint="upgrade the service, then try again",
         )
 
+    @override
     def _get(
         self, path: str, kind: type[ResponseModel], params: Mapping[str, Any]
     ) -> ResponseModel:

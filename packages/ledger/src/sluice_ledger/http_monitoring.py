@@ -1,4 +1,4 @@
-"""HTTP client implementation of `MonitoringStore` and `ServedRowStore`."""
+"""HTTP client implementation of `MonitoringStore`, `ServedRowStore` and `InputStore`."""
 
 from abc import ABC, abstractmethod
 from collections import Counter
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any, TypeVar
 
-from pydantic import BaseModel
+from pydantic_core import to_json
 
 from sluice_ledger import api_types
 from sluice_ledger.monitoring import (
@@ -19,10 +19,18 @@ from sluice_ledger.monitoring import (
     SummaryPage,
     SummaryRecord,
 )
+from sluice_ledger.recorded_inputs import (
+    MAX_FOUND_ROWS,
+    InputBlock,
+    RecordedPage,
+    RecordedRows,
+    RecordingPolicy,
+    RecordingStatus,
+)
 from sluice_ledger.served_rows import RowCheck, ServedRow, WaitingPage
-from sluice_ledger.validation import check_document
+from sluice_ledger.validation import MAX_TEXT_LENGTH, check_document
 
-ResponseModel = TypeVar("ResponseModel", bound=BaseModel)
+ResponseModel = TypeVar("ResponseModel")
 LargeRecord = SummaryRecord | ReviewRow | ServedRow
 
 
@@ -105,6 +113,49 @@ class HttpMonitoring(ABC):
             body = {"deployment": deployment, "revision": revision, "checks": listed}
             new += self._call("POST", api_types.CHECKS, api_types.ChecksOut, json=body).new
         return new
+
+    def set_recording(self, deployment: str, policy: RecordingPolicy | None) -> None:
+        """See `InputStore.set_recording`."""
+        body = {"deployment": deployment, "policy": policy}
+        self._post_json(api_types.RECORDING, RecordingStatus, body)
+
+    def read_recording(self, deployment: str) -> RecordingStatus:
+        """See `InputStore.read_recording`."""
+        return self._get(api_types.RECORDING, RecordingStatus, {"deployment": deployment})
+
+    def append_inputs(self, block: InputBlock) -> int:
+        """See `InputStore.append_inputs`."""
+        return self._post_json(api_types.INPUTS, api_types.InputsOut, block).new
+
+    def report_dropped_inputs(self, deployment: str, rows: int, problem: str) -> None:
+        """See `InputStore.report_dropped_inputs`."""
+        body = {"deployment": deployment, "rows": rows, "problem": problem[:MAX_TEXT_LENGTH]}
+        self._post_json(api_types.DROPPED_INPUTS, RecordingStatus, body)
+
+    def read_inputs(self, deployment: str, cursor: int) -> RecordedPage:
+        """See `InputStore.read_inputs`."""
+        params = {"deployment": deployment, "cursor": cursor}
+        return self._call("GET", api_types.INPUTS, RecordedPage, params=params)
+
+    def find_inputs(
+        self, deployment: str, keys: Sequence[tuple[str, int]]
+    ) -> tuple[RecordedRows, ...]:
+        """See `InputStore.find_inputs`."""
+        keys, found = list(dict.fromkeys(keys)), list[RecordedRows]()
+        for start in range(0, len(keys), MAX_FOUND_ROWS):
+            body = {"deployment": deployment, "keys": keys[start : start + MAX_FOUND_ROWS]}
+            found += self._post_json(api_types.INPUT_SEARCH, RecordedPage, body).blocks
+        return tuple(found)
+
+    def _post_json(self, path: str, kind: type[ResponseModel], body: object) -> ResponseModel:
+        headers = {"content-type": api_types.JSON}
+        return self._call("POST", path, kind, content=to_json(body), headers=headers)
+
+    @abstractmethod
+    def _get(
+        self, path: str, kind: type[ResponseModel], params: Mapping[str, Any]
+    ) -> ResponseModel:
+        """Send a query, with a short timeout."""
 
     @abstractmethod
     def _append_large(self, path: str, records: Iterable[LargeRecord]) -> int:

@@ -9,6 +9,7 @@ from sluice_ledger.erasure import ErasureStore
 from sluice_ledger.monitoring import MonitoringStore
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.query_methods import QueryMethods
+from sluice_ledger.recorded_inputs import InputStore
 from sluice_ledger.records import (
     KpiEvent,
     Label,
@@ -18,7 +19,9 @@ from sluice_ledger.records import (
 from sluice_ledger.served_rows import ServedRowStore
 
 
-class Ledger(QueryMethods, MonitoringStore, ServedRowStore, AuditLog, ErasureStore, Protocol):
+class Ledger(
+    QueryMethods, MonitoringStore, ServedRowStore, InputStore, AuditLog, ErasureStore, Protocol
+):
     """Predictions joined with labels and events. Every write is idempotent."""
 
     def in_namespace(self, namespace: str) -> Self:

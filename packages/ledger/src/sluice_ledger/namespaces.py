@@ -19,12 +19,13 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from datetime import date
+from datetime import date, timedelta
 from typing import Any, ClassVar, Self, TypeVar
 
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, sha256_digest
 from sluice_ledger.errors import Refusal
 from sluice_ledger.monitoring import ReviewRow, SummaryRecord
+from sluice_ledger.recorded_inputs import InputBlock
 from sluice_ledger.records import KpiEvent, Label, Target
 from sluice_ledger.served_rows import ServedRow
 from sluice_ledger.snapshot import Execute, Rows
@@ -159,6 +160,15 @@ class KeyResolver:
         requests = self._resolve_ids(namespace, _REQUEST, ids, claimed=ids)
         return list(_rename(rows, deployment=deployments, request_id=requests))
 
+    def resolve_inputs(self, namespace: str, block: InputBlock, seconds: float) -> InputBlock:
+        """Return a block with the keys of its requests, which labels can reach for this long."""
+        ids = {request for request, _, _ in block.requests}
+        keys = self._resolve_ids(namespace, _REQUEST, ids, claimed=set())
+        until = self._day + min(timedelta(seconds=seconds), date.max - self._day)
+        self._claim(namespace, _REQUEST, keys, qualified=True, day=until)
+        requests = [(keys.get(request, request), at, rows) for request, at, rows in block.requests]
+        return replace(block, requests=requests)
+
     def keep_holders(self, requests: Collection[str]) -> None:
         """Claim requests before their erasure, so that it does not apply to other namespaces."""
         for request, namespace in self._load_holders(requests):
@@ -219,7 +229,7 @@ class KeyResolver:
             (request, namespace)
             for table in self._dialect.request_tables
             for request, namespace in self._dialect.run(
-                self._execute, _HOLDERS, requests if table == "review" else stored, table=table
+                self._execute, _HOLDERS, stored if table == "prediction" else requests, table=table
             )
         ]
 

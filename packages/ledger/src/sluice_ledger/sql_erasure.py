@@ -170,7 +170,10 @@ def _erase_stored(index: SubjectIndex, digests: set[bytes]) -> tuple[Counter[str
     visits = index.run(_VISITS, digests)
     counts = index.erase_rows({RowKey(request, row) for _, request, row in links})
     counts["visits"] = len(visits)
-    return counts, {one[0] for one in (*links, *visits)}
+    # The key of a view only deletes the inputs, as it does the served features.
+    named = index.inputs.find_subjects(digests)
+    counts["recorded_inputs"] += index.inputs.erase(one[1:] for one in named)
+    return counts, {one[0] for one in (*links, *visits, *named)}
 
 
 def _erase_served(

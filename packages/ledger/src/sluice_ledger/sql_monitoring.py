@@ -34,6 +34,7 @@ from sluice_ledger.namespaces import unqualify
 from sluice_ledger.paging import read_page
 from sluice_ledger.served_rows import SERVED_DAYS
 from sluice_ledger.snapshot import Execute, Rows
+from sluice_ledger.sql_inputs import SqlInputs
 from sluice_ledger.sql_served_rows import EXPIRE_SERVED, SqlServedRows
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.validation import check_document, validate_records
@@ -126,7 +127,7 @@ DELETE FROM document WHERE written < :before AND NOT EXISTS (
 """
 
 
-class SqlMonitoring(SqlServedRows):
+class SqlMonitoring(SqlServedRows, SqlInputs):
     """A `MonitoringStore`, given transactions and the few statements that differ by database."""
 
     def append_summaries(self, summaries: Iterable[SummaryRecord]) -> int:

@@ -20,13 +20,12 @@ from datetime import date
 from functools import cached_property
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from pydantic_core import to_json
-
 from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, RowKey
 from sluice_ledger.aggregate.segment_sums import add_waiting
 from sluice_ledger.aggregate.tally import find_pairs, identify_pair
-from sluice_ledger.batch import ALL_ROWS, RequestSubject, sha256_digest
+from sluice_ledger.batch import ALL_ROWS, RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.input_index import InputIndex, Places
 from sluice_ledger.namespaces import KeyResolver
 from sluice_ledger.records import Prediction
 from sluice_ledger.snapshot import Execute, Rows
@@ -65,7 +64,7 @@ class SubjectDialect:
 
     fragments: Mapping[str, str]
     """`texts` and `digests` test for the elements of the JSON array `:rows`. `elements` is a table
-    of them. If they are pairs, the table is `rows`, and `first` and `second` are their parts.
+    of them. If they are arrays, the table is `rows`, and `first` to `fifth` are their parts.
     """
     row_columns: Mapping[str, str]
     """The tables whose column for the row is not named `row_index`."""
@@ -84,7 +83,9 @@ class SubjectIndex(ABC):
         self, execute: Execute, secrets: Sequence[str], day: date, resolver: KeyResolver
     ) -> None:
         self.execute, self.day = execute, day
-        self._secrets, self._resolver = secrets, resolver
+        self._secrets, self.resolver = secrets, resolver
+        self.inputs = InputIndex(execute, self.DIALECT.fragments)
+        self.run = self.inputs.run
         self._digests: dict[bytes, bytes] = {}
         self._erased: Mapping[str, Collection[int]] = {}
 
@@ -106,7 +107,10 @@ class SubjectIndex(ABC):
             )
         self._erased = self.find_erased(requests)
         if kept := _drop_erased(links, self._erased):
-            self._write_links({(digests[one.subject], one.request_id, one.row) for one in kept})
+            keyed = {(digests[one.subject], one.request_id, one.row) for one in kept}
+            self._write_links(keyed)
+            if self._has_rows("recording"):
+                self.inputs.link([one[:2] for one in keyed if one[2] == ALL_ROWS])
 
     def complete(
         self, existing: ExistingRows, predictions: Iterable[Prediction | PredictionBlock]
@@ -127,6 +131,14 @@ class SubjectIndex(ABC):
         for subject, deployment, tick in self.run(_VISITS, current):
             key = current[subject], deployment
             existing.visits[key] = max(tick, existing.visits.get(key, tick))
+
+    def find_recorded(self, batches: Sequence[RecordBatch]) -> Places:
+        """Return the blocks with the recorded inputs of the rows that the batches label."""
+        if not (any(one.labels for one in batches) and self._has_rows("recording")):
+            return {}
+        return self.inputs.locate(
+            (one.request_id, one.row) for own in batches for one in own.labels
+        )
 
     def find_listed(self, unkeyed: Collection[bytes]) -> set[bytes]:
         """Return those of the unkeyed digests that are on the erasure list."""
@@ -151,7 +163,7 @@ class SubjectIndex(ABC):
     def erase_rows(self, rows: Collection[RowKey]) -> Counter[str]:
         """Delete all records of some rows or whole requests, and return their number by kind."""
         requests = {one.request_id for one in rows}
-        self._resolver.keep_holders(requests)
+        self.resolver.keep_holders(requests)
         answers = self._delete_predictions(rows)
         labelled = set(map(RowKey._make, self.delete("label", rows)))
         reviewed = self.delete("review", rows)
@@ -171,6 +183,7 @@ class SubjectIndex(ABC):
             events=len(self.delete("event", rows)),
             reviews=len(reviewed),
             served_rows=len(self.delete("served_row", rows)),
+            recorded_inputs=self.inputs.erase(rows),
             conflicts=len(self.delete("conflict", rows)),
         )
 
@@ -186,15 +199,12 @@ class SubjectIndex(ABC):
             *self.run(f"{start} {_OF_ROWS.replace('{row}', row)} {end}", single),
         ]
 
-    def run(self, statement: str, rows: Collection[Any], **values: Any) -> Rows:
-        """Run a statement with the fragments of the dialect, unless there are no rows."""
-        if not rows:
-            return ()
-        encoded = to_json(list(rows), bytes_mode="hex").decode()
-        return self.execute(statement.format(**self.DIALECT.fragments), {"rows": encoded, **values})
-
     def _has_rows(self, table: str) -> bool:
         return bool(self.execute(_HAS_ROWS.format(table=table), {})[0][0])
+
+    @abstractmethod
+    def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:
+        """Return the labels and links of requests, for `InputIndex.add_labels` and `link`."""
 
     @abstractmethod
     def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:

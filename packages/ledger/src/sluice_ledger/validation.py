@@ -31,6 +31,7 @@ from sluice_ledger.monitoring import (
     ReviewRow,
     SummaryRecord,
 )
+from sluice_ledger.recorded_inputs import InputBlock
 from sluice_ledger.records import KpiEvent, Label, Prediction, Target, canonical_text
 from sluice_ledger.segments import MAX_COLUMNS, MAX_KEY_LENGTH, MAX_SEGMENT_LENGTH
 from sluice_ledger.served_rows import DIGEST_LENGTH, ServedRow
@@ -208,6 +209,30 @@ class ServedFields(_Record):
     entities: Annotated[tuple[EntityDigest, ...], Field(strict=False, max_length=MAX_ENTITIES)] = ()
 
 
+class InputFields(_Record):
+    """A block of recorded inputs, with the rules for its fields."""
+
+    model_config = ConfigDict(strict=False)
+
+    deployment: Name
+    revision: Name
+    requests: Annotated[
+        list[tuple[Name, Number, Annotated[list[Row], Field(min_length=1, fail_fast=True)]]],
+        Field(fail_fast=True),
+    ]
+    """The ID, time and recorded rows of each request."""
+    types: dict[str, Literal["integer", "float", "boolean", "string", "timestamp"]]
+    withheld: Annotated[list[str], Field(fail_fast=True)] = []
+    """The personal columns, which are not in `body`."""
+    body: Annotated[str, Field(max_length=MAX_BODY_BYTES)]
+    """A JSON object with an array for each column in `types`."""
+    subjects: Annotated[
+        list[Annotated[list[EntityDigest | None], Field(fail_fast=True)]],
+        Field(max_length=MAX_ENTITIES),
+    ] = []
+    """Columns with the digests of the users, subjects and keys of the rows, for erasure."""
+
+
 class _DocumentFields(_Record):
     kind: Annotated[DocumentKind, Field(strict=False)]
     deployment: Name
@@ -215,7 +240,9 @@ class _DocumentFields(_Record):
     body: Body
 
 
-Kept = TypeVar("Kept", Prediction, Label, KpiEvent, Target, SummaryRecord, ReviewRow, ServedRow)
+Kept = TypeVar(
+    "Kept", Prediction, Label, KpiEvent, Target, SummaryRecord, ReviewRow, ServedRow, InputBlock
+)
 _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     Prediction: TypeAdapter(PredictionRecord),
     Label: TypeAdapter(LabelRecord),
@@ -224,6 +251,7 @@ _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     SummaryRecord: TypeAdapter(SummaryFields),
     ReviewRow: TypeAdapter(ReviewFields),
     ServedRow: TypeAdapter(ServedFields),
+    InputBlock: TypeAdapter(InputFields),
 }
 _BLOCK_VALUES = TypeAdapter(
     tuple[set[Name], list[Row], set[Text], list[Number]], config=ConfigDict(strict=True)

@@ -177,7 +177,10 @@ class Aggregator:
         answers = self._existing.answers.get(key, {})
         answered_by = [(answer.deployment, by) for by, answer in answers.items()]
         parsers = list(map(self._existing.parsers.get, answered_by))
-        refusal = find_refusal(one, index, parsers, answered_only=self._answered_only)
+        is_unknown = not answers and key not in self._existing.recorded
+        refusal = find_refusal(
+            one, index, parsers, answered_only=self._answered_only and is_unknown
+        )
         if refusal and not any(self._is_lacked(one.label, by) for by in answered_by):
             self._refused.append(refusal)
             return "refused"
@@ -186,7 +189,7 @@ class Aggregator:
             self.rows.labels.append((self._next_number(), one))
             self._update_review(key, one)
             self._tally.count_label(key, one.label)
-            self._unanswered += not answers
+            self._unanswered += is_unknown
             self._unpredicted.check(one.label, answered_by)
             return "new"
         if labels_agree(kept, one.label, parsers):

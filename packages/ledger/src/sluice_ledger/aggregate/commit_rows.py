@@ -101,6 +101,8 @@ class ExistingRows:
     """
     erased: Mapping[str, Collection[int]] = field(default_factory=dict)
     """The erased rows of each request, which may be `ALL_ROWS`."""
+    recorded: Collection[tuple[str, int]] = ()
+    """The rows of incoming labels that have recorded inputs, which can outlive predictions."""
     queued: set[RowKey] = field(default_factory=set)
     """Rows in the review queue whose label may change."""
     users: Mapping[str, bytes] = field(default_factory=dict)

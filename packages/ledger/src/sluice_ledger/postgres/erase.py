@@ -15,7 +15,9 @@ from sluice_ledger.batch import ALL_ROWS
 from sluice_ledger.namespaces import KeyResolver
 from sluice_ledger.postgres.engine import run_statement
 from sluice_ledger.postgres.lookup import parse_answer
+from sluice_ledger.postgres.request_index import RequestIndex
 from sluice_ledger.postgres.write import PostgresWriter
+from sluice_ledger.snapshot import Rows
 from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
 
 _ELEMENTS = "json_array_elements_text(CAST(:rows AS json))"
@@ -38,6 +40,9 @@ INSERT INTO row_subject
 SELECT :day, decode(subject, 'hex'), request_id, CAST(row_index AS integer) FROM {_COLUMNS}
 ON CONFLICT DO NOTHING
 """
+_ON_DAYS = "request_id {texts} AND day = ANY(CAST(:days AS date[]))"
+_LABELS = f"SELECT request_id, row_index, label, labelled_by FROM label WHERE {_ON_DAYS}"
+_LINKS = f"SELECT subject, request_id FROM subject WHERE {_ON_DAYS}"
 _REVIEWED = "SELECT request_id FROM review WHERE request_id {texts}"
 COPY_REVIEW_SUBJECTS = """
 INSERT INTO review_subject
@@ -62,9 +67,17 @@ class PostgresSubjects(SubjectIndex):
             "rows": "json_array_elements(CAST(:rows AS json))",
             "first": "value ->> 0",
             "second": "value ->> 1",
+            "third": "value ->> 2",
+            "fourth": "value ->> 3",
+            "fifth": "value ->> 4",
         },
         row_columns={},
-        links={"subject": str(ALL_ROWS), "row_subject": "row_index", "review_subject": "row_index"},
+        links={
+            "subject": str(ALL_ROWS),
+            "row_subject": "row_index",
+            "review_subject": "row_index",
+            "input_subject": str(ALL_ROWS),
+        },
         copies=("row_subject", "labelled_answer"),
     )
 
@@ -73,6 +86,12 @@ class PostgresSubjects(SubjectIndex):
     ) -> None:
         super().__init__(partial(run_statement, connection), secrets, day, resolver)
         self._connection = connection
+
+    @override
+    def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:
+        index = RequestIndex(self._connection)
+        stored = index.find_stored(requests)
+        return self.run(_LABELS, stored, days=index.days), self.run(_LINKS, stored, days=index.days)
 
     @override
     def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:

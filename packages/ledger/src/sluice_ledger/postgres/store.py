@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
@@ -50,9 +50,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in a PostgreSQL database."""
 
     _LINKS_UNKEYED: ClassVar[bool] = True
+    _FRAGMENTS: ClassVar[Mapping[str, str]] = PostgresSubjects.DIALECT.fragments
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_array_elements_text(CAST(:keys AS json)) AS asked (value)",
-        request_tables=("prediction", "review"),
+        request_tables=("prediction", "review", "input_request"),
     )
 
     def __init__(
@@ -100,10 +101,12 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             self._admit(subjects, batches)
             existing = lookup.load_existing_rows(connection, batches, index)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
+            existing.recorded = recorded = subjects.find_recorded(batches)
             aggregator = Aggregator(existing, present, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
             writer.write_commit(aggregator.rows, aggregator.position)
+            subjects.inputs.write_labels(aggregator.rows, recorded)
             return self._report_expiry(results, partial(self._find_elapsed_period, connection))
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
@@ -127,6 +130,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             dropped = drop_days(connection, first_day)
             expire_requests(connection, first_day, present.day)
         self._expire_monitoring(first_day)
+        self.expire_inputs()
         return dropped
 
     @override

@@ -32,6 +32,7 @@ from sluice_ledger.server.handling import (
     read_body,
     require_scope,
 )
+from sluice_ledger.server.input_routes import add_input_routes
 from sluice_ledger.server.metrics import TEXT, Metrics
 from sluice_ledger.server.monitoring_routes import add_monitoring_routes
 from sluice_ledger.server.query_routes import add_query_routes
@@ -78,6 +79,7 @@ def make_app(service: Service) -> FastAPI:
         return api_types.RetentionOut(days=setting.days, is_extensible=setting.is_extensible)
 
     add_monitoring_routes(app, service)
+    add_input_routes(app, service)
     add_audit_routes(app, service)
     _add_targets(app, service)
     add_erasure_routes(app, service)

@@ -34,7 +34,7 @@ class Scope(StrEnum):
     MONITOR = "monitor"
     """Read summaries, labels and served features, and store the results. Used by the monitor."""
     REVIEW = "review"
-    """Read the review queue with its raw inputs. Used by reviewers and training."""
+    """Read the review queue and recorded inputs. Used by reviewers, backtests and training."""
     AUDIT = "audit"
     """Read and verify the audit log, and request checkpoints. Used by auditors."""
     OPERATE = "operate"

@@ -47,6 +47,10 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     Batch[ReviewFields],
     Batch[ServedFields],
     api_types.ChecksIn,
+    api_types.RecordingIn,
+    api_types.InputsIn,
+    api_types.DroppedIn,
+    api_types.InputKeysIn,
     api_types.AuditEventsIn,
     api_types.RedactionIn,
 )

@@ -10,12 +10,15 @@ from typing_extensions import override
 from sluice_ledger.aggregate.commit_rows import CommitRows, RowKey
 from sluice_ledger.batch import ALL_ROWS
 from sluice_ledger.namespaces import KeyResolver
+from sluice_ledger.snapshot import Rows
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.monitoring import run_statement
 from sluice_ledger.sqlite.write import SqliteWriter
 from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
 from sluice_ledger.validation import MAX_ROW
 
+_LABELS = "SELECT request_id, row, label, labelled_by FROM label WHERE request_id {texts}"
+_LINKS = "SELECT subject, request_id FROM subject WHERE request_id {texts}"
 _SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
 
 
@@ -30,17 +33,28 @@ class SqliteSubjects(SubjectIndex):
             "rows": "json_each(:rows)",
             "first": "json_extract(value, '$[0]')",
             "second": "json_extract(value, '$[1]')",
+            "third": "json_extract(value, '$[2]')",
+            "fourth": "json_extract(value, '$[3]')",
+            "fifth": "json_extract(value, '$[4]')",
         },
         row_columns=dict.fromkeys(
             ("prediction", "label", "event", "conflict", "correction"), "row"
         ),
-        links={"subject": str(ALL_ROWS), "row_subject": "row_index"},
+        links={
+            "subject": str(ALL_ROWS),
+            "row_subject": "row_index",
+            "input_subject": str(ALL_ROWS),
+        },
         copies=("row_subject", "correction"),
     )
 
     def __init__(self, connection: sqlite3.Connection, resolver: KeyResolver) -> None:
         super().__init__(partial(run_statement, connection), (), lookup.DAY, resolver)
         self._connection = connection
+
+    @override
+    def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:
+        return self.run(_LABELS, requests), self.run(_LINKS, requests)
 
     @override
     def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:

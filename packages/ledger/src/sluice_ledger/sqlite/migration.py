@@ -26,6 +26,8 @@ Version 9 had no audit log. It starts empty.
 Version 10 did not link subjects to requests. Its unkeyed digests of users stay in `visit`.
 
 Version 11 had no pair log or counts by true class. They start with the next prediction.
+
+Version 12 had no recorded inputs. Their tables start empty.
 """
 
 import sqlite3
@@ -44,6 +46,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_10,
     TO_VERSION_11,
     TO_VERSION_12,
+    TO_VERSION_13,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -60,6 +63,7 @@ _TO = {
     10: TO_VERSION_10,
     11: TO_VERSION_11,
     12: TO_VERSION_12,
+    13: TO_VERSION_13,
 }
 
 

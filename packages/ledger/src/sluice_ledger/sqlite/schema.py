@@ -16,6 +16,7 @@ A new file gets the tables of version 6 and then those of later versions, like a
 from sluice_ledger.sqlite.audit_schema import AUDIT_TABLES
 from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES
+from sluice_ledger.sqlite.input_schema import INPUT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
 from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
 from sluice_ledger.sqlite.pair_log_schema import PAIR_LOG_TABLES
@@ -23,7 +24,7 @@ from sluice_ledger.sqlite.served_schema import SERVED_TABLES
 from sluice_ledger.sqlite.subject_schema import SUBJECT_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 12
+VERSION = 13
 COUNTS_VERSION = 7
 """The first version that counts on write."""
 
@@ -113,6 +114,7 @@ CREATE TABLE pair (
 TABLES = (
     f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
     f"{NAMESPACE_TABLES}{SERVED_TABLES}{AUDIT_TABLES}{SUBJECT_TABLES}{PAIR_LOG_TABLES}"
+    f"{INPUT_TABLES}"
 )
 
 TO_VERSION_2 = """
@@ -165,3 +167,4 @@ TO_VERSION_9 = SERVED_TABLES
 TO_VERSION_10 = AUDIT_TABLES
 TO_VERSION_11 = SUBJECT_TABLES
 TO_VERSION_12 = PAIR_LOG_TABLES
+TO_VERSION_13 = INPUT_TABLES

@@ -8,7 +8,7 @@ import sqlite3
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 from itertools import groupby
@@ -23,9 +23,10 @@ from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.columns import from_blocks
-from sluice_ledger.errors import RefusedError, StoreError
+from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
+from sluice_ledger.recorded_inputs import InputBlock
 from sluice_ledger.records import (
     Target,
 )
@@ -47,6 +48,8 @@ from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import can_keep_blocks, validate_records
 
 BUSY_SECONDS = 10.0
+RESERVED_BYTES = 256 << 20
+"""Disk space that recorded inputs leave free for predictions, labels and rollout state."""
 _MIN_SQLITE = (3, 35)
 """The first version with `RETURNING`."""
 _BUSY_PAUSE_SECONDS = 0.01
@@ -71,8 +74,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in one SQLite file."""
 
     _LINKS_UNKEYED: ClassVar[bool] = False
+    _FRAGMENTS: ClassVar[Mapping[str, str]] = SqliteSubjects.DIALECT.fragments
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
-        asked="json_each(:keys) AS asked", request_tables=("prediction", "block", "review")
+        asked="json_each(:keys) AS asked",
+        request_tables=("prediction", "block", "review", "input_request"),
     )
 
     def __init__(self, path: Path, clock: Callable[[], float] = time.time) -> None:
@@ -130,6 +135,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                 for block in run:
                     aggregator.add_unjoined(block)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
+            subjects.inputs.write_labels(aggregator.rows, {})
         return aggregator.position.last - before.last
 
     @override
@@ -143,11 +149,24 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             self._admit(subjects, batches)
             existing = lookup.load_for_batches(connection, batches, self._parsers)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
+            existing.recorded = recorded = subjects.find_recorded(batches)
             aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
             find_period = partial(find_elapsed_period, self._path, connection, before.tick)
+            subjects.inputs.write_labels(aggregator.rows, recorded)
             return self._report_expiry(results, find_period)
+
+    @override
+    def append_inputs(self, block: InputBlock) -> int:
+        """See `InputStore.append_inputs`."""
+        if isinstance(free := _free_bytes(self._path), int) and free < RESERVED_BYTES:
+            raise LedgerError(
+                f"the ledger's disk has less than {RESERVED_BYTES >> 20} MiB free",
+                hint="free some space, or lower spec.recording.maxSize",
+                code="DatabaseFailed",
+            )
+        return super().append_inputs(block)
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""

@@ -1,0 +1,179 @@
+"""The inputs of served rows, which the ledger keeps with their labels under `spec.recording`."""
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Protocol, TypeAlias
+
+MAX_BLOCK_ROWS: Final = 5000
+MAX_FOUND_ROWS: Final = 1000
+"""Maximum keys per request to the service. The client splits a longer list."""
+HIDDEN: Final = "***"
+"""The review queue's placeholder for a personal value."""
+_HASHES: Final = 1 << 64
+_GOLDEN_STEP: Final = 0x9E3779B97F4A7C15
+"""2^64 divided by the golden ratio, which spreads the sample evenly over a request's rows."""
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+
+RequestRows: TypeAlias = tuple[str, float, Sequence[int]]
+"""A request's ID, its time in seconds since the epoch, and its recorded rows."""
+
+
+def sample_rows(request_id: str, rows: Iterable[int], rate: float) -> list[int]:
+    """Return the rows of a request that are in the sample. A higher rate only adds rows."""
+    if rate >= 1:
+        return list(rows)
+    digest = hashlib.blake2b(request_id.encode(errors="replace"), digest_size=8, person=b"inputs")
+    start, limit = int.from_bytes(digest.digest()), int(rate * _HASHES)
+    return [row for row in rows if (start + row * _GOLDEN_STEP) % _HASHES < limit]
+
+
+def is_sampled(request_id: str, row: int, rate: float) -> bool:
+    """Return whether a row is in the sample, which depends on neither inputs nor predictions."""
+    return bool(sample_rows(request_id, (row,), rate))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordingPolicy:
+    """`spec.recording`, as the operator stores it for model servers and batch jobs."""
+
+    sample_rate: float
+    max_bytes: int
+    retention_seconds: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordingStatus:
+    """What a deployment has recorded. It contains no inputs."""
+
+    policy: RecordingPolicy | None = None
+    """None if recording is off. Rows from before may remain until they expire."""
+    rows: int = 0
+    labelled: int = 0
+    bytes: int = 0
+    oldest: float | None = None
+    """The time of the oldest stored row, in seconds since the epoch."""
+    withheld: tuple[str, ...] = ()
+    """The personal columns of the latest rows."""
+    evicted: int = 0
+    """Rows that the size limit has deleted before the end of their retention."""
+    dropped: int = 0
+    """Sampled rows that could not be stored."""
+    problem: str = ""
+    """Why rows were last dropped. Empty if none was dropped in the last day."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InputBlock:
+    """The inputs of some requests that one revision has served, as a writer submits them."""
+
+    deployment: str
+    revision: str
+    requests: Sequence[RequestRows]
+    types: Mapping[str, str]
+    """See `RecordedRows.types`."""
+    withheld: Sequence[str] = ()
+    body: str
+    """`RecordedRows.columns` in JSON, with the rows in the order of `requests`."""
+    subjects: Sequence[Sequence[str | None]] = ()
+    """Columns with the `digest_entity` of everyone whose erasure deletes the row.
+
+    The first column becomes `RecordedRows.subjects`.
+    """
+
+    def count_rows(self) -> int:
+        """Return the number of rows in all requests."""
+        return sum(len(rows) for _, _, rows in self.requests)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordedRows:
+    """Rows that one revision has served. Each list has one element per row."""
+
+    revision: str
+    types: dict[str, str]
+    """The `ColumnType` of each stored column."""
+    withheld: tuple[str, ...]
+    """The personal columns. They are in neither `types` nor `columns`."""
+    columns: dict[str, list[Any]]
+    """The model's inputs, the keys and time of its views, and its segment columns.
+
+    A missing value is None, and a timestamp is in microseconds since 1970 (UTC). An integer or a
+    boolean can be a float.
+    """
+    request_ids: list[str]
+    rows: list[int]
+    at: list[float]
+    """When the row was predicted, in seconds since the epoch."""
+    subjects: list[str | None]
+    """A keyed digest of the request's user, or else of the row's subject."""
+    labels: list[str | None]
+    """The current label as it was submitted. Parse it with `sluice_ledger.label_parser`."""
+    labelled_by: list[str]
+    """`Label.by`. A reviewer's labels are usually not a random sample."""
+
+    def format_inputs(self, position: int) -> dict[str, Any]:
+        """Return a row's values in the form of `ReviewRow.inputs`."""
+        cells = ((name, values[position]) for name, values in self.columns.items())
+        plain = {name: _format_value(self.types[name], value) for name, value in cells}
+        return plain | dict.fromkeys(self.withheld, HIDDEN)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecordedPage:
+    """Rows after a cursor, in the order of their arrival within each block."""
+
+    blocks: tuple[RecordedRows, ...]
+    cursor: int = 0
+    has_more: bool = False
+
+
+class InputStore(Protocol):
+    """The part of a ledger that stores inputs. Every method may raise `StoreError`."""
+
+    def set_recording(self, deployment: str, policy: RecordingPolicy | None) -> None:
+        """Start, change or stop recording. After None, stored rows keep their last retention."""
+        ...
+
+    def read_recording(self, deployment: str) -> RecordingStatus:
+        """Return the policy and the counts, in constant time."""
+        ...
+
+    def append_inputs(self, block: InputBlock) -> int:
+        """Store the new rows and return their number, which is 0 while recording is off.
+
+        Raises:
+            LedgerError: The block was permanently rejected.
+        """
+        ...
+
+    def report_dropped_inputs(self, deployment: str, rows: int, problem: str) -> None:
+        """Count sampled rows that a writer could not submit."""
+        ...
+
+    def read_inputs(self, deployment: str, cursor: int) -> RecordedPage:
+        """Return one page of rows, labelled or not. Use 0 for the oldest."""
+        ...
+
+    def find_inputs(
+        self, deployment: str, keys: Sequence[tuple[str, int]]
+    ) -> tuple[RecordedRows, ...]:
+        """Return the stored rows among some pairs of request ID and row, in any order."""
+        ...
+
+
+def iterate_inputs(store: InputStore, deployment: str) -> Iterator[RecordedRows]:
+    """Yield all recorded rows of a deployment, holding one page in memory."""
+    page = RecordedPage(blocks=(), has_more=True)
+    while page.has_more:
+        page = store.read_inputs(deployment, page.cursor)
+        yield from page.blocks
+
+
+def _format_value(kind: str, value: Any) -> Any:
+    if not isinstance(value, int | float):
+        return value
+    if kind == "timestamp":
+        return (_EPOCH + timedelta(microseconds=value)).isoformat()
+    return {"integer": int, "boolean": bool}.get(kind, type(value))(value)
