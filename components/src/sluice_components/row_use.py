@@ -24,6 +24,9 @@ def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -
         "in the gap of the split": isinstance(split, TemporalSplit) and bool(split.gap),
     }
     why = " or ".join(reason for reason, applies in reasons.items() if applies)
+    if project.reserve:
+        reserved = f"reserved for backtests ({project.describe_reserve()})"
+        return f"{used}, {unused:,} {reserved}{why and f' or {why}'}"
     purpose = " for the evaluation" if project.refit else ""
     return f"{used}, {unused:,} not used{purpose}: {why}"
 

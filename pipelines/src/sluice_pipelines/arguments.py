@@ -52,6 +52,7 @@ def build_arguments(project: Project) -> TaskArguments:
             _select_sections(whole, "split", "time", "window", "seed")
             | {"target": whole["target"] | {"task": project.task.value}}
             | sample
+            | _plan_reserve(project)
         ),
         train=pack(
             _select_sections(whole, "features", "estimator", "seed")
@@ -77,6 +78,13 @@ def build_arguments(project: Project) -> TaskArguments:
         ),
         project=pack(whole),
     )
+
+
+def _plan_reserve(project: Project) -> dict[str, Any]:
+    if project.reserve is None:
+        return {}
+    reserve = project.reserve.model_copy(update={"by": project.reserve_key or None})
+    return {"reserve": as_parameter(reserve), "has_reserve_id": project.has_reserve_id}
 
 
 def _list_views(whole: dict[str, Any]) -> list[dict[str, Any]]:

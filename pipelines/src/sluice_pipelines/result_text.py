@@ -62,6 +62,8 @@ def format_rows(
         used = f"all {result.refit_rows:,} rows"
         if refit is not None and refit.is_partial:
             used = refit.describe("labelled rows")
+        if project is not None and project.reserve:
+            used += " outside the reserve"
         lines.append(
             f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
             "which did not see the hold-out."

@@ -142,7 +142,13 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
         *_data_rules(project),
         f"Window: {rows}",
         *_fitted_rows(data),
+        *_reserve(project),
     )
+
+
+def _reserve(project: Project) -> Iterator[str]:
+    if project.reserve:
+        yield f"Excluded from every fit and metric: {escape_markdown(project.describe_reserve())}"
 
 
 def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:

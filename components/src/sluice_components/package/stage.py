@@ -57,6 +57,7 @@ from sluice_components.row_hashes import dump_row_hashes
 from sluice_components.row_sample import read_sample
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.spellings import describe_spellings, unpack_facts
+from sluice_components.training_rows import dump_training_rows
 
 Plain = dict[str, Any]
 
@@ -109,6 +110,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         write_atomically(to / VIEWS, canonical_json(views.model_dump(mode="json")))
     if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
         write_atomically(to / ROW_HASHES, hashes)
+    for path, content in dump_training_rows(seen, inputs.train).items():
+        write_atomically(to / path, content)
     compared = train if inputs.holdout is None else inputs.holdout
     compilation = compile_model(inputs.model, contract, compared, to)
     performance = inputs.found.performance

@@ -77,6 +77,7 @@ def read_rows(
     inputs: Sequence[str],
     pieces: Pieces,
     on_rows: Callable[[int], None],
+    base: str = "",
 ) -> SourceRows:
     """Copy the kept columns and the model's inputs into `pieces`.
 
@@ -91,7 +92,7 @@ def read_rows(
     subject = [job.subject] if job.subject else []
     others = None if job.keep is None else [*job.keep, *subject, *training.list_optional()]
     warnings, contents = list[str](), list[str]()
-    with watch_files("", source) as files:
+    with watch_files(base, source) as files:
         reader = _FileReader(
             source=source,
             training=training,
@@ -107,8 +108,9 @@ def read_rows(
         warnings += list_warnings(files, [*needed, *training.list_optional()])
     if not types.has_values:
         lacking = "only empty rows" if pieces.rows else "no rows"
+        result = f", so {job.target_title} was not written" if job.target else ""
         raise SourceError(
-            f"{source.title}: the source has {lacking}, so {job.target_title} was not written",
+            f"{source.title}: the source has {lacking}{result}",
             hint="check the program that writes the source",
             code="NoRows",
         )

@@ -29,7 +29,7 @@ from sluice_components.project.field_types import (
 )
 from sluice_components.project.quality import Quality, TableRules
 from sluice_components.project.source import Source
-from sluice_components.project.split import GroupedSplit, Split
+from sluice_components.project.split import GroupedSplit, Reserve, Split
 from sluice_components.project.target import (
     DEFAULT_COVERAGE,
     StatedObjective,
@@ -167,6 +167,8 @@ class Project(Section):
     """The input columns of the model."""
     split: Split
     """How the data is split into training rows and a hold-out (test set)."""
+    reserve: Reserve | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Rows to keep out of the split and of every fit, including the refit, for backtests."""
     reviewed: Reviewed | None = None
     """Adds rows labelled with `sluice review` to the training rows. Use `{}` for the defaults."""
     estimator: Estimator
@@ -217,6 +219,33 @@ class Project(Section):
         return self.split.by if isinstance(self.split, GroupedSplit) else ()
 
     @property
+    def has_reserve_id(self) -> bool:
+        """Whether an identifier is available to select the reserve, instead of a row's values."""
+        return bool(self._find_reserve_id())
+
+    @property
+    def reserve_key(self) -> tuple[str, ...]:
+        """The columns whose hash selects the reserve. Empty if it is the newest rows, or absent."""
+        if self.reserve is None or (self.time and not self.reserve.by):
+            return ()
+        changing = {self.target.column, *(n for spec in self.view_specs for n in spec.features)}
+        stored = (c.name for c in self.columns if not c.personal or c.name in self.features.names)
+        return self._find_reserve_id() or tuple(name for name in stored if name not in changing)
+
+    def _find_reserve_id(self) -> tuple[str, ...]:
+        is_personal = any(one.personal for one in self.columns if one.name in self.entity)
+        stated = self.reserve.by if self.reserve else None
+        return stated or self.owner or (() if is_personal else self.entity)
+
+    def describe_reserve(self) -> str:
+        """Return a phrase such as `the newest 10% of the labelled rows`."""
+        assert self.reserve is not None
+        rows = f"{100 * self.reserve.share:g}% of the labelled rows"
+        if not self.reserve_key:
+            return f"the newest {rows}"
+        return f"{rows}, chosen by a hash of {', '.join(self._find_reserve_id()) or 'their values'}"
+
+    @property
     def interval(self) -> float | None:
         """The coverage of prediction intervals, or None if the model has no intervals."""
         if self.task is Task.CLASSIFICATION:
@@ -243,6 +272,7 @@ class Project(Section):
             *self.slices,
             *self.protected,
             *self.owner,
+            *self.reserve_key,
         }
         if self.serving_test or (self.champion and self.subject):  # both look features up by key
             used.update(key for view in self.views for key in view.keys)

@@ -96,6 +96,19 @@ class GroupedSplit(Section):
     """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
+class Reserve(Section):
+    """Rows that training does not use at all, so that a backtest can judge the registered model."""
+
+    share: Share
+    """Fraction of the labelled rows to reserve. The default gates need about 2,000 rows."""
+    by: ColumnKey | None = None
+    """Column or columns whose hash selects the rows, such as `customer_id`.
+
+    By default, a project with `time` reserves its newest rows. Other projects use `split.by`, then
+    `entity`, then the row's values.
+    """
+
+
 Split = Annotated[
     TemporalSplit | StratifiedSplit | RandomSplit | GroupedSplit, Field(discriminator="method")
 ]

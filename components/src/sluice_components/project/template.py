@@ -62,6 +62,7 @@ estimator:
         " sklearn.linear_model.LogisticRegression, parameters: {{C: {{low: 0.01, high: 100, log:"
         " true}}, max_iter: 500}}}}]}}"
     ),
+    "reserve": "#reserve: {{share: 0.1}}",
     "refit": "refit: true",
     "acceptance": """\
 acceptance:

@@ -42,7 +42,7 @@ from sluice_components.project.privacy_checks import (
     check_subject,
 )
 from sluice_components.project.quality import Quality
-from sluice_components.project.split import GroupedSplit, Split, TemporalSplit
+from sluice_components.project.split import GroupedSplit, Reserve, Split, TemporalSplit
 from sluice_components.project.target import StatedObjective, Target, Task, find_task
 from sluice_components.project.view_checks import check_view_leaks, check_view_names, check_views
 
@@ -260,6 +260,21 @@ def check_owner(columns: Columns, target: Target, split: Split) -> Found:
                 "identifies the group of a row, or use `method: random`"
             )
             yield Problem(path=("split", "by"), code="TargetIsGroup", message=message)
+
+
+def check_reserve(
+    columns: Columns, target: Target, split: Split, mask: Names, reserve: Reserve | None
+) -> Found:
+    """Check that the reserve depends on no label, and that it keeps groups together."""
+    path = ("reserve", "by")
+    for name in (reserve.by or ()) if reserve else ():
+        yield from _check_exists(columns, name, path)
+        if name in {target.column, *mask}:
+            message = f"{name!r} is the target or is masked; choose a column that identifies a row"
+            yield Problem(path=path, code="InvalidReserve", message=message)
+        elif isinstance(split, GroupedSplit) and name not in split.by:
+            message = f"{name!r} would divide the groups of `split.by`; remove `reserve.by`"
+            yield Problem(path=path, code="InvalidReserve", message=message)
 
 
 def _check_without_time(window: Window | None, split: Split) -> Found:
@@ -537,6 +552,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("target", "features"), check_leaks),
     (("columns", "time", "window", "split"), check_time),
     (("columns", "target", "split"), check_owner),
+    (("columns", "target", "split", "mask", "reserve"), check_reserve),
     (("columns", "entity"), _column_list_check("entity")),
     (("columns", "slices"), _column_list_check("slices")),
     (("columns", "protected"), _column_list_check("protected")),

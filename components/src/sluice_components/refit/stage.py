@@ -20,6 +20,7 @@ from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
 from sluice_components.reviewed_rows import REVIEWED_BY
 from sluice_components.split.plan import SplitPlan, parse_plan, select_window
+from sluice_components.split.reserve import drop_reserved, locate_reserve
 from sluice_components.split.sample import draw_sample
 from sluice_components.split.stage import select_labelled
 from sluice_components.split.target import derive_target
@@ -68,14 +69,16 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
 
 
 def _select_rows(clean: str, plan: SplitPlan) -> pd.DataFrame:
-    """Return all labelled rows, or a sample of a table of parts if they do not fit."""
+    """Return the unreserved labelled rows, or a sample of a table of parts if they do not fit."""
     dataset = Dataset.open(clean)
+    plan, _ = locate_reserve(dataset, plan)
     if dataset.engine is None:
         return select_labelled(read_frame(clean), plan)
 
     def read() -> Iterator[pd.DataFrame]:
         return (
-            derive_target(select_window(one, plan), plan.target) for one in dataset.iter_frames()
+            derive_target(drop_reserved(select_window(one, plan), plan), plan.target)
+            for one in dataset.iter_frames()
         )
 
     return draw_sample(read, plan, EngineSettings.model_validate(dataset.engine))

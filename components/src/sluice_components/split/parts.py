@@ -34,6 +34,7 @@ from sluice_components.split.draw import (
 )
 from sluice_components.split.leakage import check_time_order
 from sluice_components.split.plan import SplitPlan, SplitReport, refuse_empty_window, select_window
+from sluice_components.split.reserve import drop_reserved
 from sluice_components.split.sample import draw_sample
 from sluice_components.split.strategies import refuse_empty_side
 from sluice_components.split.target import (
@@ -104,7 +105,7 @@ class _PartSplitter:
         """Summarize all rows, those in the window and the labelled ones, and write their owners."""
         plan, frame = self.plan, read_part(part)
         inside = select_window(frame, plan)
-        labelled = derive_target(inside, plan.target)
+        labelled = derive_target(drop_reserved(inside, plan), plan.target)
         if isinstance(plan.split, TemporalSplit):
             file = write_narrow(labelled, [str(plan.time)], self.folder)
         else:
@@ -131,7 +132,8 @@ class _PartSplitter:
         return *self._write_sides(rows[~held], rows[held]), self._summarize(rows[:0], sides)
 
     def _read_labelled(self, part: str) -> pd.DataFrame:
-        return derive_target(select_window(read_part(part), self.plan), self.plan.target)
+        inside = select_window(read_part(part), self.plan)
+        return derive_target(drop_reserved(inside, self.plan), self.plan.target)
 
     def _write_owners(self, rows: pd.DataFrame, values: Any) -> str:
         owners = pd.DataFrame({"owner": hash_owners(rows, self.plan)}, index=rows.index)

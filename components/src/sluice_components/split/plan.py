@@ -1,7 +1,7 @@
 """The settings of a split, the rows that they select, and the report of the result."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 import pandas as pd
@@ -10,7 +10,7 @@ from pydantic import TypeAdapter
 from sluice_components.errors import SourceError
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Window
-from sluice_components.project.split import Split
+from sluice_components.project.split import Reserve, Split
 from sluice_components.project.target import Target, Task
 
 Plain = dict[str, Any]
@@ -27,6 +27,11 @@ class SplitPlan:
     seed: int = 0
     sample: int | None = None
     """The maximum number of rows in a fit on a table of parts. None uses as many as fit."""
+    reserve: Reserve | None = None
+    """The reserve, with `Project.reserve_key` as its `by`."""
+    has_reserve_id: bool = False
+    reserve_start: pd.Timestamp | None = None
+    """The time of the first reserved row, if the newest rows are reserved."""
 
     @property
     def class_column(self) -> str | None:
@@ -50,10 +55,16 @@ class SplitReport:
     holdout_digest: str
     sampled: int | None = None
     """The training rows that were written, if they are only a sample."""
+    reserved: int | None = None
 
     def __post_init__(self) -> None:
         parts = self.outside_window + self.without_target + self.in_gap + self.train + self.holdout
+        parts += self.reserved or 0
         assert self.rows == parts, "the split changed the number of rows"
+
+    def count_reserve(self, rows: int) -> "SplitReport":
+        """Return the report with the reserved rows, which the split counted as unlabelled."""
+        return replace(self, without_target=self.without_target - rows, reserved=rows or None)
 
     def as_dict(self) -> dict[str, Any]:
         """Return the report as plain values, for JSON and for artifact metadata."""
@@ -70,6 +81,8 @@ def parse_plan(plan: Plain) -> SplitPlan:
         window=Window.model_validate(plan["window"]) if plan.get("window") else None,
         seed=int(plan.get("seed", 0)),
         sample=int(plan["sample"]) if "sample" in plan else None,
+        reserve=Reserve.model_validate(plan["reserve"]) if "reserve" in plan else None,
+        has_reserve_id=bool(plan.get("has_reserve_id")),
     )
 
 

@@ -16,6 +16,7 @@ from sluice_components.split.plan import (
     refuse_empty_window,
     select_window,
 )
+from sluice_components.split.reserve import drop_reserved, locate_reserve
 from sluice_components.split.strategies import (
     RowSplit,
     split_by_owner,
@@ -38,19 +39,22 @@ def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitR
         TargetError: The target is missing, or has a single class in one of the parts.
         LeakageError: The parts overlap, or one of them is empty.
     """
+    plan, reserved = locate_reserve(Dataset.open(clean), plan)
     if Dataset.open(clean).engine is not None:
         from sluice_components.split.parts import split_parts  # noqa: PLC0415 - slow
 
-        return split_parts(clean, plan, train=train, holdout=holdout)
+        return split_parts(clean, plan, train=train, holdout=holdout).count_reserve(reserved)
     frame = read_frame(clean)
     inside = _select_window(frame, plan)
-    labelled = add_target(inside, plan.target)
+    labelled = add_target(drop_reserved(inside, plan), plan.target)
     require_positive_class(labelled, plan.target)
     row_split = _choose_rows(labelled, plan)
     parts = _split_frame(labelled, row_split, plan)
     summaries = write_frame(parts[0], train), write_frame(parts[1], holdout)
     classes = {} if plan.class_column is None else _count_classes(parts, plan.target.name)
-    return _build_report((frame, inside, labelled), parts, summaries, classes)
+    return _build_report((frame, inside, labelled), parts, summaries, classes).count_reserve(
+        reserved
+    )
 
 
 @report_permanent_failure()
@@ -61,8 +65,8 @@ def split_plain(clean: str, plan: Plain, train: str, holdout: str) -> dict[str, 
 
 
 def select_labelled(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:
-    """Return the rows in the window that have a target, with the target column added."""
-    return add_target(_select_window(frame, plan), plan.target)
+    """Return the unreserved rows in the window that have a target, with the target column."""
+    return add_target(drop_reserved(_select_window(frame, plan), plan), plan.target)
 
 
 def _select_window(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:

@@ -1,0 +1,103 @@
+"""Reads the labels of a backtest as the classes or numbers that the models predict."""
+
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from sluice_ledger.label_parser import parse_number, parse_truth_value
+from sluice_package.portable.problems import format_names
+from sluice_package.schema import Column, ColumnType
+
+from sluice_components.backtest.model_rows import ModelRows
+from sluice_components.backtest.scored_rows import Values
+from sluice_components.cell_hashes import Mask
+from sluice_components.table.convert import Converted
+
+ReadColumn = Callable[[str, ColumnType], Converted]
+
+
+class Labels(NamedTuple):
+    """The label of every row. An invalid one is missing in `values`."""
+
+    values: Values
+    known: Mask
+    invalid: Mask
+    expected: str
+    """What a valid label is, with an invalid example unless the column is personal."""
+
+
+def list_label_columns(models: Sequence[ModelRows]) -> list[str]:
+    """Return the columns that may hold the labels, in order of preference."""
+    names = list[str]()
+    for model in models:
+        names += [model.project.target.column] if model.project else []
+        names.append(model.package.contract.target)
+    return names
+
+
+def read_labels(name: str, models: Sequence[ModelRows], read: ReadColumn) -> Labels:
+    """Read a column that holds the target, or the number from which the target is derived."""
+    classes = list(dict.fromkeys(c for model in models for c in model.package.contract.classes))
+    project = next((model.project for model in models if model.project), None)
+    target = project.target if project else None
+    stated = (c for c in project.columns if c.name == project.target.column) if project else ()
+    column = next(iter(stated), Column(name=name, type=ColumnType.FLOAT))
+    if not classes:
+        return _read_numbers(read(name, ColumnType.FLOAT), column)
+    if target is None or target.above is None:
+        return _read_classes(read(name, ColumnType.STRING), classes, column)
+    if name != target.column:
+        labels = _read_classes(read(name, ColumnType.STRING), classes, column)
+        if name == target.name or not labels.invalid.any():
+            return labels
+    numbers, known, invalid, expected = _read_numbers(read(name, ColumnType.FLOAT), column)
+    texts = np.array(["0", "1", ""], dtype=object)[np.where(known, numbers > target.above, 2)]
+    return Labels(texts, known, invalid, expected)
+
+
+def _read_numbers(cells: Converted, column: Column) -> Labels:
+    numbers = np.asarray(cells.values, dtype=np.float64)
+    low = -np.inf if column.minimum is None else column.minimum
+    high = np.inf if column.maximum is None else column.maximum
+    known = np.isfinite(numbers) & (numbers >= low) & (numbers <= high)
+    invalid = np.asarray(cells.unreadable.is_valid()) | (~known & ~np.isnan(numbers))
+    expected = "a number in the target's range" + _quote(cells.unreadable.drop_null(), column)
+    return Labels(np.where(known, numbers, np.nan), known, invalid, expected)
+
+
+def _read_classes(cells: Converted, classes: Sequence[str], column: Column) -> Labels:
+    texts = pc.coalesce(cells.values, cells.unreadable, "")
+    spellings, names = texts.unique(), _index_classes(classes)
+    found = [
+        next((names[key] for key in _list_keys(text) if key in names), "")
+        for text in spellings.to_pylist()
+    ]
+    values = np.array(found, dtype=object)[np.asarray(pc.index_in(texts, spellings))]
+    known = values != ""
+    invalid = ~known & np.asarray(pc.not_equal(texts, ""))
+    expected = f"one of {format_names(classes)}" + _quote(texts.filter(invalid), column)
+    return Labels(values, known, invalid, expected)
+
+
+def _list_keys(text: str) -> list[object]:
+    """Return what a label is compared by, from the strictest to the most lenient."""
+    number = parse_number(text)
+    number = parse_truth_value(text) if number is None else number
+    return [text, (text.strip().casefold(),), *([] if number is None else [number])]
+
+
+def _index_classes(classes: Collection[str]) -> dict[object, str]:
+    """Return the class for each key, or an empty text if several classes have it."""
+    names = dict[object, str]()
+    is_binary = {parse_truth_value(name) for name in classes} == {0, 1}
+    for name in classes:
+        has_number = is_binary or parse_number(name) is not None
+        for key in _list_keys(name)[: 3 if has_number else 2]:
+            names[key] = "" if key in names else name
+    return names
+
+
+def _quote(invalid: pa.ChunkedArray, column: Column) -> str:
+    return f" (found {invalid[0].as_py()[:40]!r})" if len(invalid) and not column.personal else ""

@@ -1,0 +1,270 @@
+"""Scores a table, a project's source or recorded traffic with the models of a backtest."""
+
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import gettempdir
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+from pydantic import ValidationError
+from sluice_base.errors import CodedError
+from sluice_base.text import Text
+from sluice_package.schema import Column, ColumnType
+from sluice_package.segments import list_definitions, read_segments
+from sluice_package.subjects import find_subject_column
+
+from sluice_components.backtest.job import BacktestJob
+from sluice_components.backtest.labels import Labels, list_label_columns, read_labels
+from sluice_components.backtest.model_rows import ANCHOR, CANDIDATE, STABLE, ModelRows
+from sluice_components.backtest.scored_rows import ScoredRows
+from sluice_components.backtest.selection import RowSelection
+from sluice_components.cell_hashes import Mask, RowHasher
+from sluice_components.erasures import load_erasures
+from sluice_components.errors import DataError, SourceError, StoreUnavailableError, TargetError
+from sluice_components.ingest.source_file import join_address
+from sluice_components.personal import find_personal
+from sluice_components.predict.full_disk import name_full_disk
+from sluice_components.predict.inputs import InputReader
+from sluice_components.predict.job import BatchJob, ModelChoice
+from sluice_components.predict.pieces import LocalPieces
+from sluice_components.predict.source import SourceRows, read_rows
+from sluice_components.predict.views import add_view_features
+from sluice_components.privacy.screen import ErasedRows
+from sluice_components.project.config import Project
+from sluice_components.project.source import Source
+from sluice_components.table.convert import Converted
+from sluice_components.table.spool import open_spool
+
+__all__ = ["BacktestJob", "score_project", "score_table"]
+
+
+def score_table(job: BacktestJob, source: str | Source, query: str | None = None) -> ScoredRows:
+    """Score any source that a batch can read. A `Source` can also have format options.
+
+    Raises:
+        DataError: The source cannot be read, or lacks the labels or an input.
+        PackageError: Stable or the candidate cannot run here.
+    """
+    if isinstance(source, str):
+        keys = {"path": source.removeprefix("sqlite:///")} | ({"query": query} if query else {})
+        try:
+            source = Source.model_validate(keys)
+        except ValidationError as error:
+            reason = error.errors()[0]["msg"].removeprefix("Value error, ")
+            raise SourceError(f"invalid source: {reason}", code="InvalidSource") from None
+    with _open_backtest(job, source) as backtest:
+        backtest.read_source()
+        return backtest.score()
+
+
+def score_project(job: BacktestJob, project: Project) -> ScoredRows:
+    """Score a project's own source with its joins. It raises the errors of `score_table`."""
+    start = project.window.start if project.window else None
+    job = replace(job, time=job.time or project.time, since=job.since or start)
+    with _open_backtest(job, project.source) as backtest:
+        joined = {name for join in project.joins for name in join.names}
+        for model in backtest.models:
+            own = (join for join in model.training.joins if not joined.issuperset(join.names))
+            model.training = model.training.model_copy(update={"joins": (*project.joins, *own)})
+        backtest.read_source()
+        return backtest.score()
+
+
+@contextmanager
+def _open_backtest(job: BacktestJob, source: Source) -> Iterator["_Backtest"]:
+    with (
+        name_full_disk(f"{gettempdir()} (temporary files; set TMPDIR to use another folder)"),
+        ExitStack() as stack,
+    ):
+        backtest = _Backtest(job, source, stack)
+        try:
+            yield backtest
+        except DataError as error:
+            if not any(
+                find_personal([*one.training.columns, *one.package.contract.input.columns])
+                for one in backtest.models
+            ):
+                raise
+            raise type(error)(error.without_data, code=error.code) from None
+
+
+class _Backtest:
+    """Reads one table, and scores it with each model in turn."""
+
+    rows: SourceRows
+
+    def __init__(self, job: BacktestJob, source: Source, stack: ExitStack) -> None:
+        self._job, self._source, self._stack = job, source, stack
+        self._batch = BatchJob(model=ModelChoice(), source=source, target="", record=False)
+        self._pair = ModelRows(CANDIDATE, job.candidate), ModelRows(STABLE, job.stable)
+        self.models, self._anchor_problem, self._done = list(self._pair), "", 0
+        self.pieces = LocalPieces(stack.enter_context(open_spool()))
+        _require_same_target(*self._pair)
+        if job.anchor:
+            with self._tolerate_anchor():
+                self.models.append(ModelRows(ANCHOR, job.anchor))
+                _require_same_target(self.models[0], self.models[2])
+
+    def read_source(self) -> None:
+        """Read the columns that any model can use."""
+        job, (candidate, _) = self._job, self._pair
+        names = [job.label, job.time, *job.segments, *list_label_columns(self._pair)]
+        for one in self.models:
+            names += [*one.training.list_required(one.inputs), *one.training.list_optional()]
+            names += [column.name for column in one.matcher.columns]
+        batch = self._batch.model_copy(update={"keep": tuple(dict.fromkeys(filter(None, names)))})
+        self.rows = read_rows(
+            batch, candidate.training, candidate.inputs, self.pieces, lambda _: None, job.base
+        )
+
+    def score(self, live: Mapping[str, Mask] | None = None) -> ScoredRows:
+        """Score the rows. `live` has the requests that each model cannot have seen, by role."""
+        labels, times = self._read_labels(), self._read_times()
+        for model in self._pair:
+            self._run(model)
+        for model in self.models[2:]:
+            with self._tolerate_anchor():
+                self._run(model)
+        selection = RowSelection(self._job, self.rows.pieces.rows)
+        selection.anchor_problem = self._anchor_problem
+        selection.leave_out(self._find_erased(), "of erased subjects")
+        selection.select_period(times, needs_time=any(map(_find_view_time, self.models)))
+
+        def select_unseen(model: ModelRows) -> None:
+            is_own = live is None and self._is_own_source(model)
+            selection.select_unseen(model, (live or {}).get(model.role), is_own_source=is_own)
+
+        for model in self._pair:
+            select_unseen(model)
+        selection.select_accepted(*self._pair)
+        if self.models[2:] and selection.check_anchor(self.models[2]):
+            select_unseen(self.models[2])
+        else:
+            del self.models[2:]
+        selection.notes += [*self.rows.warnings, *(w for one in self._pair for w in one.warnings)]
+        return selection.build(self.rows.title, self.models, labels)
+
+    @contextmanager
+    def _tolerate_anchor(self) -> Iterator[None]:
+        try:
+            yield
+        except StoreUnavailableError:
+            raise
+        except (CodedError, ValueError, FileNotFoundError) as error:
+            self._anchor_problem = str(
+                error.without_data if isinstance(error, DataError) else error
+            )
+            del self.models[2:]
+
+    def _run(self, model: ModelRows) -> None:
+        job, package, rows = self._job, model.package, self.rows
+        rows.require_columns(
+            model.training.list_required(model.inputs), f"which {model.role} needs"
+        )
+        if (time := _find_view_time(model)) and not self._find_reader(time):
+            rows.require_columns([time], f"which {model.role} needs for point-in-time features")
+        rows = add_view_features(rows, self._batch, model.training, job.base, self._stack)
+        segments = []
+        if job.segments and model.role == CANDIDATE:
+            known = list_definitions(package.contract, package.profile, read_segments(package))
+            segments = [one for name, one in known.items() if name in job.segments]
+        for count in model.score(rows, self._source, job.base, segments):
+            self._done += count
+            job.on_rows(min(self._done // len(self.models), rows.pieces.rows))
+
+    def _find_reader(self, name: str) -> ModelRows | None:
+        """Return the first model that finds a column in the table or through its joins."""
+        columns = [Column(name=name, type=ColumnType.STRING)]
+        return next((one for one in self._pair if one.select_present(self.rows, columns)), None)
+
+    def _read_column(self, name: str, kind: ColumnType) -> Converted:
+        model = self._find_reader(name) or self._pair[0]
+        training = model.training.model_copy(update={"packaged_views": None})
+        columns = [Column(name=name, type=kind, nullable=True)]
+        reader = InputReader(self.rows, self._source, training, columns, self._job.base)
+        parts = (reader.convert(piece)[name] for piece in self.rows.pieces)
+        whole = pa.concat_tables(pa.table([p.values, p.unreadable], ["0", "1"]) for p in parts)
+        return Converted(values=whole[0], unreadable=whole[1])
+
+    def _read_labels(self) -> Labels:
+        names = [self._job.label] if self._job.label else list_label_columns(self._pair)
+        hint = Text("name the column that has the true outcomes with {--label}")
+        if (name := next(filter(self._find_reader, names), None)) is None:
+            problem = f"{self.rows.title}: there is no label column {names[0]!r}"
+            raise SourceError(problem, hint=hint, code="UnknownColumn")
+        labels = read_labels(name, self._pair, self._read_column)
+        if labels.invalid.any() and not labels.known.any():
+            problem = f"{self.rows.title}: no label in {name!r} is {labels.expected}"
+            raise TargetError(problem, hint="correct them, or " + hint, code="EmptyTarget")
+        return labels
+
+    def _read_times(self) -> NDArray[np.float64] | None:
+        """Read the times, and copy them to the time column of each model that lacks its own."""
+        job = self._job
+        own = [one.project.time for one in self.models if one.project and one.project.time]
+        name = next(filter(self._find_reader, [job.time] if job.time else own), None)
+        hint = Text("name the column that has each row's date or time with {--time}")
+        if name is None:
+            if not (job.time or job.since):
+                return None
+            lacking = f"time column {job.time!r}" if job.time else "time column to select a period"
+            raise SourceError(
+                f"{self.rows.title}: there is no {lacking}", hint=hint, code="UnknownColumn"
+            )
+        cells = self._read_column(name, ColumnType.TIMESTAMP).values
+        if cells.null_count == len(cells):
+            problem = f"{self.rows.title}: the column {name!r} has no valid, unambiguous time"
+            raise SourceError(problem, hint="use ISO 8601, or " + hint, code="TypeMismatch")
+        inputs = {name for model in self.models for name in model.inputs}
+        for other in (one for one in own if one not in inputs and not self._find_reader(one)):
+            self._add_column(other, cells.cast(pa.timestamp("us", "UTC")))
+        return RowHasher({name: cells}, len(cells)).read_seconds(name)
+
+    def _add_column(self, name: str, cells: pa.ChunkedArray) -> None:
+        rows = self.rows
+        pieces = rows.pieces.map(lambda one, at: one.append_column(name, cells.slice(at, len(one))))
+        self.rows = replace(
+            rows,
+            pieces=rows.pieces.derive(pieces, self._stack),
+            schema=rows.schema.append(pa.field(name, cells.type)),
+        )
+
+    def _find_erased(self) -> Mask:
+        job, erased = self._job, np.zeros(self.rows.pieces.rows, dtype=bool)
+        for subject in {find_subject_column(model.package) for model in self._pair}:
+            if subject and self._find_reader(subject.name):
+                erasures = load_erasures(job.base or ".") if job.erasures is None else job.erasures
+                cells = self._read_column(subject.name, ColumnType.STRING)
+                erased |= ErasedRows(erasures, subject.is_integer).find(cells.values)
+        return erased
+
+    def _is_own_source(self, model: ModelRows) -> bool:
+        if model.project is None:
+            return False
+        then, now = model.project.source, self._source
+        paths = {Path(join_address(self._job.base, one.path)).absolute() for one in (then, now)}
+        is_same_zone = now.timezone in {None, then.timezone}
+        return len(paths) == 1 and then.query == now.query and is_same_zone
+
+
+def _find_view_time(model: ModelRows) -> str | None:
+    """Return the column at whose time the model's views are computed, if they depend on one."""
+    views = model.training.packaged_views
+    if views and views.time and any(view.spec["time"] for view in views.views):
+        return views.time.name
+    return None
+
+
+def _require_same_target(candidate: ModelRows, other: ModelRows) -> None:
+    ours, theirs = (set(one.package.contract.classes) for one in (candidate, other))
+    limits = {one.project.target.above for one in (candidate, other) if one.project} - {None}
+    if len(limits) > 1 or ((ours or theirs) and ours.isdisjoint(theirs)):
+        raise TargetError(
+            f"the candidate and {other.role} predict different targets, so the same labels cannot"
+            " judge both",
+            hint="train both with the same `target`, or deploy the candidate under another name",
+            code="DifferentTargets",
+        )

@@ -1,0 +1,195 @@
+"""Selects the scored rows that count, and explains what they can and cannot prove."""
+
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from sluice_package.number_sketch import NumberSketch
+
+from sluice_components.backtest.job import BacktestJob
+from sluice_components.backtest.labels import Labels
+from sluice_components.backtest.model_rows import CANDIDATE, ModelRows
+from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
+from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
+from sluice_components.plural import format_count
+from sluice_components.training_rows import MAX_REPEATS
+
+_MAX_INVALID_LABELS: Final = 0.01
+_MAX_ANCHOR_REJECTIONS: Final = 0.05
+_USE_NEW_ROWS: Final = "Use newer rows, or set `reserve` in the project file and train again."
+_VOUCH: Final = "If it has not seen these rows, pass --assume-unseen."
+
+
+class RowSelection:
+    """Narrows down the rows of a table. Each row that is left out is counted once."""
+
+    def __init__(self, job: BacktestJob, rows: int) -> None:
+        self._job = job
+        self.kept = np.ones(rows, dtype=bool)
+        self.times: NDArray[np.float64] | None = None
+        self.notes = list[str]()
+        self.anchor_problem = ""
+        self._left_out = dict[str, int]()
+        self._against_safe, self._against_harm = list[str](), list[str]()
+
+    def leave_out(self, rows: Mask, reason: str) -> int:
+        """Leave rows out, and return how many of them had been kept so far."""
+        if count := int((self.kept & rows).sum()):
+            self._left_out[reason] = self._left_out.get(reason, 0) + count
+            self.kept &= ~rows
+        return count
+
+    def prevent_verdict(self, reason: str) -> None:
+        """Record a flaw that may favour either model."""
+        self._against_safe.append(reason)
+        self._against_harm.append(reason)
+
+    def select_period(self, times: NDArray[np.float64] | None, *, needs_time: bool) -> None:
+        """Keep the mature rows of the requested period."""
+        job, self.times = self._job, times
+        if times is None:
+            if job.maturity:
+                self.prevent_verdict(
+                    "The rows have no time, so their labels may not be mature. Add a time column,"
+                    " and name it with --time."
+                )
+            return
+        if needs_time or job.since or job.maturity:
+            self.leave_out(np.isnan(times), "without a valid time")
+        if job.since:
+            self.leave_out(times < pd.Timestamp(job.since).timestamp(), "before the period")
+        if job.maturity:
+            latest = pd.Timestamp(job.now - job.maturity).timestamp()
+            self.leave_out(times > latest, "too recent for a mature label")
+        if not self.kept.any():
+            self.notes.append("No mature row is in the period. Include earlier rows, or wait.")
+
+    def select_unseen(self, model: ModelRows, live: Mask | None, *, is_own_source: bool) -> None:
+        """Leave out the rows that a model has learned from."""
+        if not self.kept.any():
+            return
+        is_vouched, who = self._job.assume_unseen, model.role.capitalize()
+        seen = model.matcher.find_seen(
+            self.kept, live=live, is_own_source=is_own_source, is_vouched=is_vouched
+        )
+        self.leave_out(seen.mask, f"in {model.role}'s training data")
+        if model.project and model.project.reserve:
+            seen.notes.insert(0, f"was fitted without {model.project.describe_reserve()}")
+        self.notes += [f"{who} {note}." for note in seen.notes]
+        if not self.kept.any():
+            self.notes.append(f"No row is left that is new to {model.role}. {_USE_NEW_ROWS}")
+            return
+        doubts = self._against_safe if model.role == CANDIDATE else self._against_harm
+        doubts += [f"{who} {one}. {_USE_NEW_ROWS}" for one in seen.suspicions]
+        if is_vouched:
+            self.notes += [f"{who} {one}. The rows are assumed unseen." for one in seen.unknown]
+        else:
+            other = " Otherwise, set `reserve` and backtest on the project's source."
+            doubts += [
+                f"{who} {one}. {_VOUCH}{other * bool(model.project)}" for one in seen.unknown
+            ]
+        for bias in seen.biases:
+            self.prevent_verdict(f"{who} {bias}. {_USE_NEW_ROWS}")
+
+    def select_accepted(self, candidate: ModelRows, stable: ModelRows) -> None:
+        """Keep the rows that both models predict."""
+        if self.leave_out(~stable.accepted, "rejected by the stable model"):
+            reason = stable.rejections.most_common(1)[0][0]
+            self.notes.append(f"The stable model rejects some rows ({reason}).")
+        if count := self.leave_out(~candidate.accepted, "rejected only by the candidate"):
+            reasons = (candidate.rejections - stable.rejections) or candidate.rejections
+            self._against_safe.append(
+                f"The candidate rejects {format_count(count, 'row')} that the stable model accepts"
+                f" ({reasons.most_common(1)[0][0]}). Correct the rows, or widen its schema."
+            )
+
+    def check_anchor(self, anchor: ModelRows) -> bool:
+        """Return whether the anchor predicts enough of the rows to be compared."""
+        count = int((self.kept & ~anchor.accepted).sum())
+        if not count:
+            return True
+        reason = f"rejects {format_count(count, 'row')} ({anchor.rejections.most_common(1)[0][0]})"
+        if count > _MAX_ANCHOR_REJECTIONS * self.kept.sum():
+            self.anchor_problem = f"it {reason}"
+            return False
+        self.notes.append(f"The anchor {reason}. It gets the stable model's predictions for them.")
+        return True
+
+    def build(self, title: str, models: Sequence[ModelRows], labels: Labels) -> ScoredRows:
+        """Return the kept rows, given the candidate, stable and any anchor."""
+        kept = self.kept
+        self._check_labels(labels)
+        candidate, stable, *anchors = (model.select_scores(kept) for model in models)
+        anchor = None
+        if anchors:
+            pairs = zip(anchors[0], stable, strict=True)
+            anchor = ModelScores(*(np.where(models[2].accepted[kept], *pair) for pair in pairs))
+        times = None if self.times is None or np.isnan(self.times[kept]).any() else self.times[kept]
+        groups = self._find_groups(models[:2], mix_hashes(stable.hashes, candidate.hashes))
+        segments = {name: self._find_segments(models[0], name) for name in self._job.segments}
+        return ScoredRows(
+            source=title,
+            rows_read=len(kept),
+            stable=stable,
+            candidate=candidate,
+            anchor=anchor,
+            anchor_problem=self.anchor_problem,
+            labels=labels.values[kept],  # noqa: PD011 - not pandas
+            times=times,
+            groups=groups if groups.any() else None,
+            segments=segments,
+            left_out=self._left_out,
+            notes=tuple(dict.fromkeys(self.notes)),
+            against_safe=tuple(self._against_safe),
+            against_harm=tuple(self._against_harm),
+        )
+
+    def _check_labels(self, labels: Labels) -> None:
+        if count := int(labels.invalid[self.kept].sum()):
+            text = (
+                f"The label of {format_count(count, 'row')} is not {labels.expected}, and counts"
+                " as missing. Correct these labels."
+            )
+            is_rare = count <= _MAX_INVALID_LABELS * labels.known[self.kept].sum()
+            (self.notes.append if is_rare else self.prevent_verdict)(text)
+
+    def _find_segments(self, candidate: ModelRows, name: str) -> Values:
+        if (names := candidate.find(f"segment:{name}")) is not None:
+            return names[self.kept]
+        self.notes.append(f"The rows or the candidate lack the segment column {name!r}.")
+        return np.full(self.kept.sum(), "", dtype=object)
+
+    def _find_groups(self, models: Sequence[ModelRows], inputs: Hashes) -> Hashes:
+        owner, entity = (
+            next((keys[self.kept] for one in models if (keys := one.find(name)) is not None), None)
+            for name in ("owner", "entity")
+        )
+        groups = np.zeros_like(inputs)
+        if any(map(_has_many_inputs, models)):
+            groups = inputs
+        elif entity is not None:
+            groups = np.where(entity > 0, mix_hashes(inputs, entity), groups)
+        elif owner is None and find_repeated(inputs).any():
+            self.notes.append(
+                "Rows with equal inputs count as independent, because the models have few distinct"
+                " inputs. Set `entity` in the project file to recognize copies."
+            )
+        if owner is not None:
+            groups = np.where(owner > 0, owner, groups)
+        return np.where(find_repeated(groups), groups, np.uint64(0))
+
+
+def _has_many_inputs(model: ModelRows) -> bool:
+    """Return whether two rows with equal inputs are more likely copies than a coincidence."""
+    if (repeats := model.matcher.record.repeats) is not None:
+        return repeats <= 0.5  # noqa: PLR2004 - most rows are unique
+    profile, combinations = model.package.profile, 1.0
+    for column in model.package.contract.input.columns:
+        sketch = profile.columns[column.name]
+        if not isinstance(sketch, NumberSketch):
+            combinations *= len(sketch.categories) or profile.rows
+        elif sketch.count:
+            combinations *= len({sketch.quantile(share / 100) for share in range(101)})
+    return profile.rows <= MAX_REPEATS * combinations

@@ -1,0 +1,192 @@
+"""What a package records about the rows of its fit, so that a backtest can leave them out.
+
+Hashes reveal whether a known row was in the training data, and a sealed package cannot erase one.
+A project with personal or free-text columns therefore records only its last time and its reserve.
+"""
+
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from sluice_package.layout import TRAINING_HASHES, TRAINING_ROWS
+from sluice_package.package import ModelPackage
+from sluice_package.schema import ColumnType
+
+from sluice_components.cell_hashes import RowHasher, find_repeated
+from sluice_components.project.config import Project
+from sluice_components.project.split import TemporalSplit
+from sluice_components.reviewed_rows import (
+    REPORT_KEY,
+    ReviewReport,
+    drop_reviewed,
+    read_review_report,
+)
+from sluice_components.row_sample import read_sample
+
+INPUTS: Final = "inputs"
+ENTITY: Final = "entity"
+OWNER: Final = "owner"
+SIMILAR: Final = ("similar", "first half", "second half")
+"""Indexes of binned inputs, which still match after rounding or after a change to one column."""
+MAX_REPEATS: Final = 0.1
+"""Columns identify a row if at most this share of the training rows equal another one in them."""
+
+_SIMILAR_COLUMNS: Final = 24
+_SIMILAR_HASHES: Final = 100_000
+_BIN_REPEATS: Final = 0.02
+"""Bins are narrowed until they add at most this share of repeated rows."""
+_DAY_SECONDS: Final = 86_400
+
+
+class HashIndex(BaseModel):
+    """Describes the sorted 32-bit hashes of some columns of the training rows."""
+
+    model_config = ConfigDict(frozen=True)
+
+    columns: tuple[str, ...]
+    is_key: bool = False
+    bins: dict[str, tuple[float, float]] = Field(default_factory=dict)
+    repeats: float = 0.0
+    """The share of rows that equal another one, which estimates how often a new row matches.
+
+    Source: Good (1953), The population frequencies of species.
+    """
+    start: int = 0
+    count: int = 0
+    is_sample: bool = False
+    """Whether only the lowest hashes are stored."""
+
+    def hash_rows(self, rows: RowHasher) -> NDArray[np.uint32]:
+        """Return the hash of each row."""
+        if self.is_key:
+            return rows.hash_keys(self.columns).astype("<u4")
+        return rows.hash_inputs(self.columns, self.bins).astype("<u4")
+
+
+class TrainingRows(BaseModel):
+    """The content of `sluice/training.json`. Unknown fields are ignored."""
+
+    model_config = ConfigDict(frozen=True)
+
+    last_time: float | None = None
+    """No source row of the fit is later, in seconds since 1970."""
+    repeats: float | None = None
+    """The share of the training rows whose inputs equal those of another one."""
+    indexes: dict[str, HashIndex] = Field(default_factory=dict)
+    untraced: int = 0
+    """Rows from the ledger, which neither a time, a reserve nor a hash identifies."""
+    is_tuned_elsewhere: bool = False
+    """Whether parameters or features were chosen on another sample than that of the final fit."""
+
+
+def dump_training_rows(project: Project, rows: pd.DataFrame) -> dict[str, bytes]:
+    """Return the package files that describe the rows of a fit, by path."""
+    hasher, sourced = RowHasher.from_frame(rows), drop_reviewed(rows)
+    inputs = _drop_times(project, project.features.names)
+    repeats = _measure_repeats(HashIndex(columns=inputs), hasher)
+    is_private = project.features.text or any(one.personal for one in project.columns)
+    indexes, content = {}, b""
+    for name, index in () if is_private else _list_indexes(project, hasher, repeats):
+        hashes = index.hash_rows(hasher)
+        distinct = np.unique(hashes[hashes > 0])
+        kept = distinct[:_SIMILAR_HASHES] if name in SIMILAR else distinct
+        facts = {"repeats": float(find_repeated(hashes).mean()), "start": len(content) // 4}
+        facts |= {"count": len(kept), "is_sample": len(kept) < len(distinct)}
+        indexes[name] = index.model_copy(update=facts)
+        content += kept.tobytes()
+    report, sample = read_review_report(rows.attrs), read_sample(rows.attrs)
+    is_traced = indexes and repeats <= MAX_REPEATS and not (report and report.lacking)
+    is_resampled = project.refit and sample and sample.is_partial
+    record = TrainingRows(
+        last_time=_find_last_time(project, sourced),
+        repeats=repeats,
+        indexes=indexes,
+        untraced=0 if is_traced else len(rows) - len(sourced),
+        is_tuned_elsewhere=bool(is_resampled and (project.tune or project.features.select)),
+    )
+    files = {TRAINING_ROWS: record.model_dump_json().encode()}
+    return files | ({TRAINING_HASHES: content} if indexes else {})
+
+
+def find_project(package: ModelPackage) -> Project | None:
+    """Return the project that trained a model, or None if it was imported or sealed manually."""
+    recorded: Any = package.lineage.get("parameters")
+    with suppress(ValidationError):
+        return Project.model_validate(isinstance(recorded, dict) and recorded.get("values"))
+    return None
+
+
+def read_training_rows(package: ModelPackage, project: Project | None) -> TrainingRows:
+    """Return a package's record, or as much of it as the project of an older package implies."""
+    if TRAINING_ROWS in package.manifest.files:
+        return package.parse(TRAINING_ROWS, TrainingRows)
+    if project is None:
+        return TrainingRows()
+    ends = [project.window.end if project.window else None]
+    if isinstance(project.split, TemporalSplit) and not project.refit:
+        ends.append(project.split.after)
+    reviewed = package.lineage.get("data", {}).get(REPORT_KEY, {})
+    return TrainingRows(
+        last_time=min((pd.Timestamp(end).timestamp() - 1e-6 for end in ends if end), default=None),
+        untraced=ReviewReport.model_validate(reviewed).rows,
+    )
+
+
+def _drop_times(project: Project, names: Sequence[str]) -> tuple[str, ...]:
+    """Times are not hashed, because exports change their zone and their precision."""
+    times = {one.name for one in project.columns if one.type is ColumnType.TIMESTAMP}
+    return tuple(name for name in names if name not in times)
+
+
+def _find_last_time(project: Project, rows: pd.DataFrame) -> float | None:
+    if project.time is None or project.time not in rows or rows[project.time].isna().any():
+        return None
+    last = float(RowHasher.from_frame(rows[[project.time]]).read_seconds(project.time).max())
+    if any(one.personal for one in project.columns if one.name == project.time):
+        return math.ceil(last / _DAY_SECONDS) * _DAY_SECONDS
+    return last
+
+
+def _measure_repeats(index: HashIndex, rows: RowHasher) -> float:
+    return float(find_repeated(index.hash_rows(rows)).mean())
+
+
+def _list_indexes(
+    project: Project, rows: RowHasher, repeats: float
+) -> Iterator[tuple[str, HashIndex]]:
+    inputs = _drop_times(project, project.features.names)
+    yield INPUTS, HashIndex(columns=inputs)
+    if project.owner:
+        yield OWNER, HashIndex(columns=project.owner, is_key=True)
+    entity = _drop_times(project, [name for name in project.entity if name in rows.columns])
+    if repeats > MAX_REPEATS and entity:
+        yield ENTITY, HashIndex(columns=entity, is_key=True)
+    floats = {one.name for one in project.columns if one.type is ColumnType.FLOAT}
+    half = len(inputs) // 2
+    for name, names in zip(SIMILAR, (inputs, inputs[:half], inputs[half:]), strict=True):
+        index = _choose_bins(rows, names[:: len(names) // _SIMILAR_COLUMNS + 1], floats)
+        if index and (index.bins or index.columns != inputs):
+            yield name, index
+
+
+def _choose_bins(rows: RowHasher, names: tuple[str, ...], floats: set[str]) -> HashIndex | None:
+    """Return the index with the widest bins that still separate the rows, if there is one."""
+    least = _measure_repeats(HashIndex(columns=names), rows)
+    if least > 0.5:  # noqa: PLR2004 - most new rows would match
+        return None
+    scales = {}
+    for name in (name for name in names if name in floats):
+        values = pd.Series(np.asarray(rows.columns[name]), dtype="float64")
+        if 0 < (spread := (values - values.mean()).abs().mean()) < math.inf:
+            scales[name] = float(f"{values.mean():.9g}"), float(f"{spread:.3g}")
+    for level in range(-2, 20):
+        bins = {name: (mean, spread / 2**level) for name, (mean, spread) in scales.items()}
+        index = HashIndex(columns=names, bins=bins)
+        if _measure_repeats(index, rows) <= least + _BIN_REPEATS:
+            return index
+    return None
