@@ -353,13 +353,15 @@ class Refit(ReportModel):
     """The training rows of the fit that was evaluated."""
     mean_predictions: tuple[float, ...] = ()
     """That fit's mean prediction on the hold-out, or its mean probability of each class."""
+    has_reserve: bool = Field(default=False, exclude_if=lambda value: not value)
 
     def describe(self, *, may_be_sampled: bool = False) -> str:
         """Return a note that explains which fit the metrics describe."""
+        rows = "all unreserved rows" if self.has_reserve else "all rows"
         sample = ", or on a sample if they exceed the limit" if may_be_sampled else ""
         return (
             f"All metrics are those of the evaluated fit on {self.evaluated_rows:,} training "
-            f"rows. The packaged model was refitted on all rows, including the hold-out{sample}."
+            f"rows. The packaged model was refitted on {rows}, including the hold-out{sample}."
         )
 
 

@@ -7,12 +7,14 @@ A project with personal or free-text columns therefore records only its last tim
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from typing import Any, Final
 
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from sluice_package.category_sketch import CategorySketch
 from sluice_package.layout import TRAINING_HASHES, TRAINING_ROWS
 from sluice_package.package import ModelPackage
 from sluice_package.schema import ColumnType
@@ -75,6 +77,8 @@ class TrainingRows(BaseModel):
 
     last_time: float | None = None
     """No source row of the fit is later, in seconds since 1970."""
+    time_step: float = 0.0
+    """The usual seconds between distinct times. A row dated the 1st may stand for a whole month."""
     repeats: float | None = None
     """The share of the training rows whose inputs equal those of another one."""
     indexes: dict[str, HashIndex] = Field(default_factory=dict)
@@ -102,8 +106,10 @@ def dump_training_rows(project: Project, rows: pd.DataFrame) -> dict[str, bytes]
     report, sample = read_review_report(rows.attrs), read_sample(rows.attrs)
     is_traced = indexes and repeats <= MAX_REPEATS and not (report and report.lacking)
     is_resampled = project.refit and sample and sample.is_partial
+    last_time, time_step = _measure_times(project, sourced)
     record = TrainingRows(
-        last_time=_find_last_time(project, sourced),
+        last_time=last_time,
+        time_step=time_step,
         repeats=repeats,
         indexes=indexes,
         untraced=0 if is_traced else len(rows) - len(sourced),
@@ -130,6 +136,9 @@ def read_training_rows(package: ModelPackage, project: Project | None) -> Traini
     ends = [project.window.end if project.window else None]
     if isinstance(project.split, TemporalSplit) and not project.refit:
         ends.append(project.split.after)
+    days = package.profile.columns.get(project.time or "")
+    if isinstance(days, CategorySketch) and 0 < days.count == sum(days.categories.values()):
+        ends.append(pd.Timestamp(max(days.categories)).as_unit("us") + timedelta(days=1))
     reviewed = package.lineage.get("data", {}).get(REPORT_KEY, {})
     return TrainingRows(
         last_time=min((pd.Timestamp(end).timestamp() - 1e-6 for end in ends if end), default=None),
@@ -143,13 +152,14 @@ def _drop_times(project: Project, names: Sequence[str]) -> tuple[str, ...]:
     return tuple(name for name in names if name not in times)
 
 
-def _find_last_time(project: Project, rows: pd.DataFrame) -> float | None:
+def _measure_times(project: Project, rows: pd.DataFrame) -> tuple[float | None, float]:
     if project.time is None or project.time not in rows or rows[project.time].isna().any():
-        return None
-    last = float(RowHasher.from_frame(rows[[project.time]]).read_seconds(project.time).max())
+        return None, 0.0
+    times = RowHasher.from_frame(rows[[project.time]]).read_seconds(project.time)
     if any(one.personal for one in project.columns if one.name == project.time):
-        return math.ceil(last / _DAY_SECONDS) * _DAY_SECONDS
-    return last
+        times = np.ceil(times / _DAY_SECONDS) * _DAY_SECONDS
+    steps = np.diff(np.unique(times))
+    return float(times.max()), float(np.median(steps)) if len(steps) else _DAY_SECONDS
 
 
 def _measure_repeats(index: HashIndex, rows: RowHasher) -> float:

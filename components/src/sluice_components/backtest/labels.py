@@ -38,15 +38,18 @@ def list_label_columns(models: Sequence[ModelRows]) -> list[str]:
 
 
 def read_labels(name: str, models: Sequence[ModelRows], read: ReadColumn) -> Labels:
-    """Read a column that holds the target, or the number from which the target is derived."""
+    """Read a column that holds the target, or the number from which the target is derived.
+
+    An empty name stands for the labels in the ledger, which are never derived.
+    """
     classes = list(dict.fromkeys(c for model in models for c in model.package.contract.classes))
     project = next((model.project for model in models if model.project), None)
     target = project.target if project else None
     stated = (c for c in project.columns if c.name == project.target.column) if project else ()
-    column = next(iter(stated), Column(name=name, type=ColumnType.FLOAT))
+    column = next(iter(stated), Column(name="label", type=ColumnType.FLOAT))
     if not classes:
         return _read_numbers(read(name, ColumnType.FLOAT), column)
-    if target is None or target.above is None:
+    if not name or target is None or target.above is None:
         return _read_classes(read(name, ColumnType.STRING), classes, column)
     if name != target.column:
         labels = _read_classes(read(name, ColumnType.STRING), classes, column)

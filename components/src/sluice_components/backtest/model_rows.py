@@ -39,6 +39,7 @@ class ModelRows:
         self.inputs = [column.name for column in package.contract.input.columns]
         self.rejections = Counter[str]()
         self.warnings = list[str]()
+        self._lacking: Mask = np.zeros(1, dtype=bool)
         self._chunks = defaultdict[str, list[NDArray[Any]]](list)
 
     def select_present(self, rows: SourceRows, columns: Iterable[Column]) -> list[Column]:
@@ -74,6 +75,11 @@ class ModelRows:
                 self._chunks[f"segment:{one.column}"].append(np.array(names, dtype=object))
             yield len(piece)
 
+    def reject(self, rows: Mask, reason: str) -> None:
+        """Disregard the predictions for rows that lack an input, even if it may be missing."""
+        self._lacking = rows
+        self.rejections[reason] = int(rows.sum())
+
     def find(self, name: str) -> NDArray[Any] | None:
         """Return `owner`, `entity` or `segment:COLUMN` for every row, if the table has it."""
         return np.concatenate(self._chunks[name]) if name in self._chunks else None
@@ -81,7 +87,7 @@ class ModelRows:
     @property
     def accepted(self) -> Mask:
         """Which rows have a prediction."""
-        return np.concatenate(self._chunks["accepted"])
+        return np.logical_and(np.concatenate(self._chunks["accepted"]), ~self._lacking)
 
     def select_scores(self, rows: Mask) -> ModelScores:
         """Return the results for some rows."""

@@ -1,6 +1,6 @@
 """Scores a table, a project's source or recorded traffic with the models of a backtest."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from pydantic import ValidationError
 from sluice_base.errors import CodedError
 from sluice_base.text import Text
+from sluice_ledger.interface import Ledger
 from sluice_package.schema import Column, ColumnType
 from sluice_package.segments import list_definitions, read_segments
 from sluice_package.subjects import find_subject_column
@@ -19,6 +20,7 @@ from sluice_package.subjects import find_subject_column
 from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels, list_label_columns, read_labels
 from sluice_components.backtest.model_rows import ANCHOR, CANDIDATE, STABLE, ModelRows
+from sluice_components.backtest.recorded import RecordedTable
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_components.backtest.selection import RowSelection
 from sluice_components.cell_hashes import Mask, RowHasher
@@ -38,7 +40,7 @@ from sluice_components.project.source import Source
 from sluice_components.table.convert import Converted
 from sluice_components.table.spool import open_spool
 
-__all__ = ["BacktestJob", "score_project", "score_table"]
+__all__ = ["BacktestJob", "score_project", "score_recorded", "score_table"]
 
 
 def score_table(job: BacktestJob, source: str | Source, query: str | None = None) -> ScoredRows:
@@ -56,8 +58,7 @@ def score_table(job: BacktestJob, source: str | Source, query: str | None = None
             reason = error.errors()[0]["msg"].removeprefix("Value error, ")
             raise SourceError(f"invalid source: {reason}", code="InvalidSource") from None
     with _open_backtest(job, source) as backtest:
-        backtest.read_source()
-        return backtest.score()
+        return backtest.score_source()
 
 
 def score_project(job: BacktestJob, project: Project) -> ScoredRows:
@@ -69,8 +70,19 @@ def score_project(job: BacktestJob, project: Project) -> ScoredRows:
         for model in backtest.models:
             own = (join for join in model.training.joins if not joined.issuperset(join.names))
             model.training = model.training.model_copy(update={"joins": (*project.joins, *own)})
-        backtest.read_source()
-        return backtest.score()
+        return backtest.score_source()
+
+
+def score_recorded(job: BacktestJob, ledger: Ledger, deployment: str) -> ScoredRows:
+    """Score a deployment's recorded inputs, with the labels and request times in the ledger.
+
+    Raises:
+        DataError: Nothing is recorded, or no row has all inputs of stable or the candidate.
+        PackageError: Stable or the candidate cannot run here.
+        LedgerError: The ledger cannot be read.
+    """
+    with _open_backtest(job, Source(path=".")) as backtest:
+        return backtest.score_traffic(ledger, deployment)
 
 
 @contextmanager
@@ -108,8 +120,8 @@ class _Backtest:
                 self.models.append(ModelRows(ANCHOR, job.anchor))
                 _require_same_target(self.models[0], self.models[2])
 
-    def read_source(self) -> None:
-        """Read the columns that any model can use."""
+    def score_source(self) -> ScoredRows:
+        """Read the columns that any model can use, and score the rows."""
         job, (candidate, _) = self._job, self._pair
         names = [job.label, job.time, *job.segments, *list_label_columns(self._pair)]
         for one in self.models:
@@ -119,33 +131,48 @@ class _Backtest:
         self.rows = read_rows(
             batch, candidate.training, candidate.inputs, self.pieces, lambda _: None, job.base
         )
-
-    def score(self, live: Mapping[str, Mask] | None = None) -> ScoredRows:
-        """Score the rows. `live` has the requests that each model cannot have seen, by role."""
         labels, times = self._read_labels(), self._read_times()
+        selection = RowSelection(job, self.rows.pieces.rows)
+        selection.leave_out(self._find_erased(), "of erased subjects")
+        selection.select_period(times, needs_time=any(map(_find_view_time, self.models)))
+        selection.own_sources = {one.role for one in self.models if self._is_own_source(one)}
+        return self._score(selection, labels)
+
+    def score_traffic(self, ledger: Ledger, deployment: str) -> ScoredRows:
+        """Read and score the recorded inputs."""
+        table = RecordedTable(ledger, deployment, self.pieces, self._list_unlearned_times())
+        self.rows = table.rows
+        selection = RowSelection(self._job, self.rows.pieces.rows)
+        selection.users, selection.is_traffic = table.users, True
+        selection.notes += table.notes
+        selection.select_period(table.times, needs_time=False)
+        for model in self._pair:
+            selection.leave_out(~table.prepare(model), f"recorded without an input of {model.role}")
+        for model in self.models[2:]:
+            with self._tolerate_anchor():
+                model.reject(~table.prepare(model), "an input was not recorded")
+        return self._score(selection, read_labels("", self._pair, table.read_labels))
+
+    def _score(self, selection: RowSelection, labels: Labels) -> ScoredRows:
         for model in self._pair:
             self._run(model)
+            selection.select_unseen(model)
+        selection.select_accepted(*self._pair)
         for model in self.models[2:]:
             with self._tolerate_anchor():
                 self._run(model)
-        selection = RowSelection(self._job, self.rows.pieces.rows)
         selection.anchor_problem = self._anchor_problem
-        selection.leave_out(self._find_erased(), "of erased subjects")
-        selection.select_period(times, needs_time=any(map(_find_view_time, self.models)))
-
-        def select_unseen(model: ModelRows) -> None:
-            is_own = live is None and self._is_own_source(model)
-            selection.select_unseen(model, (live or {}).get(model.role), is_own_source=is_own)
-
-        for model in self._pair:
-            select_unseen(model)
-        selection.select_accepted(*self._pair)
         if self.models[2:] and selection.check_anchor(self.models[2]):
-            select_unseen(self.models[2])
+            selection.select_unseen(self.models[2])
         else:
             del self.models[2:]
         selection.notes += [*self.rows.warnings, *(w for one in self._pair for w in one.warnings)]
         return selection.build(self.rows.title, self.models, labels)
+
+    def _list_unlearned_times(self) -> list[str]:
+        """Return the time columns that are no inputs, and that another time may therefore fill."""
+        names = {one.project.time for one in self.models if one.project and one.project.time}
+        return sorted(names.difference(*(one.inputs for one in self.models)))
 
     @contextmanager
     def _tolerate_anchor(self) -> Iterator[None]:
@@ -218,8 +245,7 @@ class _Backtest:
         if cells.null_count == len(cells):
             problem = f"{self.rows.title}: the column {name!r} has no valid, unambiguous time"
             raise SourceError(problem, hint="use ISO 8601, or " + hint, code="TypeMismatch")
-        inputs = {name for model in self.models for name in model.inputs}
-        for other in (one for one in own if one not in inputs and not self._find_reader(one)):
+        for other in (one for one in self._list_unlearned_times() if not self._find_reader(one)):
             self._add_column(other, cells.cast(pa.timestamp("us", "UTC")))
         return RowHasher({name: cells}, len(cells)).read_seconds(name)
 

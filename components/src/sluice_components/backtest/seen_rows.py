@@ -118,7 +118,12 @@ class TrainingMatcher:
         past = among if live is None else among & ~live
         if (among & ~past).any():
             seen.notes.append("existed before some or all of these requests arrived")
-        undecided = self._apply_time(seen, past, is_own_source=is_own_source)
+        undecided = self._apply_time(
+            seen,
+            past,
+            is_exact=is_own_source or self.has_distinct_inputs,
+            is_traffic=live is not None,
+        )
         if undecided.any() and (is_own_source or not is_vouched):
             undecided = self._apply_reserve(seen, undecided, is_own_source=is_own_source)
         if self.record.indexes:
@@ -137,16 +142,23 @@ class TrainingMatcher:
         times, last = self._get(_TIME), self.record.last_time
         return None if times is None or last is None else times > last + _ZONE_SECONDS
 
-    def _apply_time(self, seen: SeenRows, rows: Mask, *, is_own_source: bool) -> Mask:
+    def _apply_time(self, seen: SeenRows, rows: Mask, *, is_exact: bool, is_traffic: bool) -> Mask:
         """Return the rows that their time does not decide."""
         times, last, project = self._get(_TIME), self.record.last_time, self.project
         if times is None or last is None or project is None:
             return rows
         moment = datetime.fromtimestamp(0, UTC) + timedelta(seconds=last)
         seen.notes.append(f"learned from rows up to {moment:%Y-%m-%d %H:%M:%S} UTC")
-        if not (is_own_source or self.has_distinct_inputs) and (times <= last).any():
-            last += _ZONE_SECONDS
-            seen.notes.append("may have seen the next 14 hours, if this table has another zone")
+        if not is_exact and (is_traffic or (times <= last).any()):
+            # Months differ in length by a tenth. A request can arrive at any time in its period.
+            step = self.record.time_step
+            margin = _ZONE_SECONDS + step if is_traffic else max(_ZONE_SECONDS, 0.9 * step)
+            if (rows & (times > last) & (times <= last + margin)).any():
+                seen.notes.append(
+                    f"may also have seen the next {margin / 3600:,.0f} hours, because these times"
+                    " may have another zone or precision"
+                )
+            last += margin
         earlier: Mask = rows & ~(times > last)
         is_temporal = isinstance(project.split, TemporalSplit)
         if project.reserve_key or (self.has_distinct_inputs and not is_temporal):
@@ -169,17 +181,12 @@ class TrainingMatcher:
         return np.zeros_like(rows)
 
     def _apply_hashes(self, seen: SeenRows, among: Mask, undecided: Mask) -> None:
-        equal, repeats = among & self._match(INPUTS)[0], self.record.indexes[INPUTS].repeats
+        equal = among & self._match(INPUTS)[0]
         keys = [name for name in (OWNER, ENTITY) if name in self._chunks]
         for name in keys:
             seen.mask |= undecided & self._match(name)[0]
         if self.has_distinct_inputs:
-            seen.mask |= equal
-            if repeats >= 0.01 and equal.any():  # noqa: PLR2004 - less is shown as 0%
-                seen.notes.append(
-                    f"has also seen the inputs of about {repeats:.0%} of new rows, which are"
-                    " left out with its training rows"
-                )
+            self._remove_equal(seen, equal, undecided)
         else:
             for name in keys:
                 undecided = undecided & (np.concatenate(self._chunks[name]) == 0)
@@ -190,6 +197,17 @@ class TrainingMatcher:
                 seen.unknown.append(f"may have seen rows of the same groups{self._name_lacking()}")
             if self.record.is_tuned_elsewhere:
                 seen.unknown.append("was tuned on a sample whose rows its package does not list")
+
+    def _remove_equal(self, seen: SeenRows, equal: Mask, undecided: Mask) -> None:
+        if count := int((equal & ~undecided & ~seen.mask).sum()):
+            later = format_count(count, "later row")
+            seen.notes.append(f"has seen the inputs of {later}, left out as possible copies")
+        seen.mask |= equal
+        if round(repeats := self.record.indexes[INPUTS].repeats, 2) and equal.any():
+            seen.notes.append(
+                f"has also seen the inputs of about {repeats:.0%} of new rows, which are left out"
+                " with its training rows"
+            )
 
     def _judge_common_inputs(
         self, seen: SeenRows, equal: Mask, kept: Mask, undecided: Mask

@@ -29,6 +29,11 @@ class RowSelection:
         self._job = job
         self.kept = np.ones(rows, dtype=bool)
         self.times: NDArray[np.float64] | None = None
+        self.is_traffic = False
+        """Whether `times` are those at which requests arrived."""
+        self.users = np.zeros(rows, dtype=np.uint64)
+        self.own_sources = set[str]()
+        """The roles of the models that were trained on an earlier state of this source."""
         self.notes = list[str]()
         self.anchor_problem = ""
         self._left_out = dict[str, int]()
@@ -66,13 +71,19 @@ class RowSelection:
         if not self.kept.any():
             self.notes.append("No mature row is in the period. Include earlier rows, or wait.")
 
-    def select_unseen(self, model: ModelRows, live: Mask | None, *, is_own_source: bool) -> None:
+    def select_unseen(self, model: ModelRows) -> None:
         """Leave out the rows that a model has learned from."""
         if not self.kept.any():
             return
         is_vouched, who = self._job.assume_unseen, model.role.capitalize()
+        live, existed = None, self._job.existed_at.get(model.package.digest)
+        if self.is_traffic and self.times is not None:
+            live = self.times > (pd.Timestamp(existed).timestamp() if existed else np.inf)
         seen = model.matcher.find_seen(
-            self.kept, live=live, is_own_source=is_own_source, is_vouched=is_vouched
+            self.kept,
+            live=live,
+            is_own_source=model.role in self.own_sources,
+            is_vouched=is_vouched,
         )
         self.leave_out(seen.mask, f"in {model.role}'s training data")
         if model.project and model.project.reserve:
@@ -176,8 +187,8 @@ class RowSelection:
                 "Rows with equal inputs count as independent, because the models have few distinct"
                 " inputs. Set `entity` in the project file to recognize copies."
             )
-        if owner is not None:
-            groups = np.where(owner > 0, owner, groups)
+        for keys in (one for one in (self.users[self.kept], owner) if one is not None):
+            groups = np.where((keys > 0) & find_repeated(keys), keys, groups)
         return np.where(find_repeated(groups), groups, np.uint64(0))
 
 

@@ -106,6 +106,7 @@ class EvaluationConfig:
     """Applied to every prediction, as in serving."""
     refit: bool = False
     """Whether the packaged model will be a second fit on all rows."""
+    has_reserve: bool = False
     views: tuple[str, ...] = ()
     """The project's feature views, as `identify_view` names them."""
     timezone: str | None = None
@@ -165,7 +166,11 @@ def evaluate(
     ruled = [rule.metric.value for rule in config.acceptance]
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
-    refit = Refit(evaluated_rows=len(train.frame), mean_predictions=predictions.means)
+    refit = Refit(
+        evaluated_rows=len(train.frame),
+        mean_predictions=predictions.means,
+        has_reserve=config.has_reserve,
+    )
     answered = predictions if examples is None else predictions.at(examples)
     examined = ExaminedModel(
         model=model,

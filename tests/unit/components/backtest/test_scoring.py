@@ -1,19 +1,30 @@
 """A backtest scores only mature rows that no model has learned from."""
 
+import time
+from contextlib import closing
 from datetime import timedelta
 
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_components.backtest.scoring import score_project, score_table
+from sluice_components.backtest.scoring import score_project, score_recorded, score_table
 from sluice_components.cell_hashes import RowHasher
 from sluice_components.errors import ComponentError
 from sluice_components.evaluate.champion import load_champion
+from sluice_components.privacy.plan import KEY_VARIABLE
+from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column
+from sluice_components.project.validation import check_reserve
 from sluice_components.training_rows import find_project
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.records import Label
+from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.layout import ROW_HASHES, TRAINING_HASHES, TRAINING_ROWS
+from sluice_package.reference import Reference
+from support.ledger.inputs import record_inputs
 from support.models.backtests import (
     IN_CANDIDATE,
     NEW,
+    NOW,
     OLD,
     ROWS,
     build_job,
@@ -21,6 +32,7 @@ from support.models.backtests import (
     score,
     train,
 )
+from support.models.stages import build_project, run_stages
 
 TIMED = {"time": "at", "split": {"method": "temporal", "holdout": 0.2}}
 RESERVE = {"reserve": {"share": 0.2}}
@@ -106,6 +118,7 @@ def test_the_newest_rows_are_reserved_from_the_final_fit(timed):
     assert found.times[0] == OLD["at"][480].timestamp()
     assert "the newest 20%" in found.notes[0]
     assert "the newest 20%" in timed.card
+    assert "all unreserved rows" in timed.card
 
 
 @pytest.mark.parametrize(
@@ -252,3 +265,113 @@ def test_successive_versions_share_a_reserve_across_engines(tmp_path):
     assert 160 < count_sound(found) == 1000 - len(fitted)
     assert not np.isin(found.candidate.hashes, fitted).any()
     assert score(candidate, ROWS.round({"a": 3})).against_safe
+
+
+@pytest.mark.slow
+def test_a_pseudonymized_reserve_needs_its_key_and_erased_subjects_are_left_out(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setenv(KEY_VARIABLE, key := "k" * 32)
+    pseudonymize_column(stored := OLD.copy(), "id", key.encode())
+    sections = {"subject": "id", "pseudonymize": ["id"], "reserve": {"share": 0.2, "by": "id"}}
+    model = train(tmp_path, stored, **PERSONAL, **sections)
+    model.lineage["data"]["privacy"] = {"key_fingerprint": fingerprint_key(key.encode())}
+    fitted = pd.read_parquet(tmp_path / "rows")["at"]
+    reserved = OLD[~OLD["at"].isin(fitted)]
+    assert list(score(model, OLD).labels) == list(reserved["y"])
+    found = score(model, OLD, erasures={str(reserved["id"].iloc[0])})
+    assert (count_sound(found), found.left_out["of erased subjects"]) == (len(reserved) - 1, 1)
+    monkeypatch.delenv(KEY_VARIABLE)
+    assert KEY_VARIABLE in score(model, OLD).against_safe[0]
+
+
+@pytest.fixture
+def ledger(tmp_path):
+    with closing(open_ledger(sqlite_url(tmp_path / "ledger.db"))) as opened:
+        yield opened
+
+
+def record(ledger, rows, columns="abcd", *, by="", **fields):
+    ids, now = [f"r{number}" for number in rows.index], time.time()
+    record_inputs(ledger, "d", rows[list(columns)].to_dict("list"), ids=ids, at=now, **fields)
+    ledger.append_labels(
+        [
+            Label(request_id=f"r{number}", row=0, label=str(label), at=now, by=by)
+            for number, label in rows["y"].dropna().items()
+        ]
+    )
+
+
+def test_recorded_traffic_scores_like_the_same_table(plain, timed, ledger):
+    record(ledger, ROWS[:10], "abc", revision="v0")
+    record(ledger, ROWS[10:998])
+    record(ledger, ROWS[998:], subjects=[["a" * 32] * 2])
+    found = score_recorded(build_job(plain, stable=timed), ledger, "d")
+    assert (count_sound(found), list(found.left_out.values())) == (400, [10, 590])
+    np.testing.assert_equal(found.candidate, score(plain, NEW).candidate)
+    assert (list(found.labels), np.count_nonzero(found.groups)) == (list(NEW["y"]), 2)
+
+
+def test_traffic_is_new_to_a_model_that_already_existed(plain, ledger, tmp_path):
+    unknown = copy_without(plain, tmp_path / "package", TRAINING_ROWS, lineage={})
+    record(ledger, NEW)
+    assert score_recorded(build_job(unknown), ledger, "d").against_safe
+    job = build_job(unknown, existed_at={unknown.digest: NOW})
+    assert count_sound(score_recorded(job, ledger, "d")) == 400
+
+
+def test_labels_of_reviewers_do_not_stand_for_other_traffic(plain, ledger):
+    record(ledger, NEW[:50], by="ann")
+    record(ledger, NEW[50:].assign(y=None))
+    found = score_recorded(build_job(plain), ledger, "d")
+    assert set(found.labels) == {""}
+    assert "50 labels" in found.notes[0]
+
+
+def test_inputs_that_were_not_recorded_are_an_error(plain, ledger):
+    with pytest.raises(ComponentError, match=r"spec\.recording"):
+        score_recorded(build_job(plain), ledger, "d")
+    record(ledger, NEW, "abc", withheld=["d"])
+    with pytest.raises(ComponentError, match="candidate needs the input 'd', which is personal"):
+        score_recorded(build_job(plain), ledger, "d")
+
+
+@pytest.mark.slow
+def test_views_and_joins_give_the_features_of_each_rows_time(tmp_path, ledger):
+    rows = ROWS[["shop", "at"]].assign(y=ROWS.index // 100 + ROWS["shop"] * 2.0)
+    rows.assign(at=rows["at"] + timedelta(minutes=1)).to_csv(tmp_path / "visits.csv")
+    pd.DataFrame({"shop": range(100), "size": range(0, 200, 2)}).to_csv(tmp_path / "shops.csv")
+    view = {"name": "visits", "source": {"path": "visits.csv"}, "key": ["shop"], "time": "at"}
+    project = build_project(
+        rows.assign(n=0, size=0),
+        "y",
+        views=[view | {"aggregates": [{"name": "n", "count": "*", "over": "60d"}]}],
+        joins=[{"source": {"path": "shops.csv"}, "on": ["shop"], "columns": ["size"]}],
+        features={"numeric": ["n", "size"]},
+        estimator={"class": "sklearn.linear_model.LinearRegression"},
+        **TIMED,
+    )
+    model = run_stages(project, rows[:600], tmp_path)
+    with pytest.raises(ComponentError, match="point-in-time"):
+        score(model, rows.drop(columns="at"))
+    results = [score_source(model), score(model, rows.rename(columns={"at": "t"}), time="t")]
+
+    ticks = rows.assign(at=rows["at"].dt.as_unit("us").astype(int), n=-1)
+    types = {"shop": "integer", "at": "timestamp", "n": "integer"}
+    record(ledger, ticks[900:], types, types=types, revision="with-another-view")
+    results.append(score_recorded(build_job(model), ledger, "d"))
+
+    key = DocumentKey(kind=DocumentKind.REFERENCE, deployment="d", name="v1")
+    ledger.put_document(key, Reference.from_package(model).model_dump_json())
+    record(ledger, rows[:300].assign(n=rows["y"] + 50, size=-50), ["n", "size"])
+    results.append(score_recorded(build_job(model), ledger, "d"))
+    assert list(map(count_sound, results)) == [120, 520, 100, 300]
+    for found in results:
+        assert found.candidate.predictions == pytest.approx(found.labels, abs=0.01)
+
+
+@pytest.mark.parametrize("by", ["y", "absent", "id"])
+def test_a_reserve_must_not_depend_on_labels_or_divide_groups(by):
+    split = {"method": "grouped", "by": "shop", "holdout": 0.2}
+    one = build_project(OLD, "y", split=split, reserve={"share": 0.1, "by": by})
+    assert by in next(check_reserve(one.columns, one.target, one.split, (), one.reserve)).message
