@@ -40,8 +40,11 @@ class PiecePredictor:
 
     def predict(self, piece: pa.Table, rows_before: int) -> PredictedPiece:
         """Convert, validate and predict the rows of a chunk."""
-        answers = self.answer(self.reader.convert(piece))
-        ids, records = self.tagger.tag(piece, answers, rows_before) if self.tagger else (None, None)
+        cells = self.reader.convert(piece)
+        answers = self.answer(cells)
+        ids, records = (
+            self.tagger.tag(piece, answers, rows_before, cells) if self.tagger else (None, None)
+        )
         return PredictedPiece(
             output=self.output.build(piece, answers, ids),
             records=records,

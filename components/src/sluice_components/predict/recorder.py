@@ -25,6 +25,7 @@ from sluice_ledger.monitoring import (
 from sluice_ledger.records import Prediction, Target, canonical_text
 from sluice_ledger.url import open_ledger
 from sluice_ledger.validation import MAX_CLASSES
+from sluice_package.recorded_columns import find_recorded_columns
 from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
 from sluice_package.segments import SegmentColumn, read_segments
@@ -34,16 +35,20 @@ from sluice_package.summary import Summary
 from sluice_components.environment import digest_json
 from sluice_components.predict.answers import Answers, BatchModel
 from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_components.predict.input_recorder import BatchInputRecorder
+from sluice_components.predict.inputs import Cells
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.output import REQUEST_ID
 from sluice_components.predict.segments import SEGMENTS, append_segments
 from sluice_components.table.arrow_types import to_text
+from sluice_components.table.declared import find_declared, to_input
 from sluice_components.table.spool import TableSpool
 
 WRITE_ROWS: Final = 5_000
 """Predictions per write. Model servers can write between two of these."""
 _ID_DIGITS: Final = 16
 _INPUTS: Final = "inputs"
+_EXTRAS: Final = "extras"
 _SUBJECT: Final = "subject"
 
 
@@ -56,13 +61,15 @@ class RowTagger:
     segments: tuple[SegmentColumn, ...]
     subjects: tuple[SubjectColumn, ...] = ()
     """The column that the job names and that of the project, as far as they exist."""
+    extras: tuple[str, ...] = ()
+    """The keys and time of views and the segment columns, which are recorded with the inputs."""
 
     def name_request(self, number: int) -> str:
         """Return the request ID of a row. Rows are numbered from 1."""
         return f"batch-{self.batch_id}-{number}"
 
     def tag(
-        self, piece: pa.Table, answers: Answers, rows_before: int
+        self, piece: pa.Table, answers: Answers, rows_before: int, cells: Cells
     ) -> tuple[pa.Array, pa.Table | None]:
         """Return the request IDs of a chunk's predicted rows, and their records if it has any."""
         numbers = (answers.inputs.index + rows_before + 1).tolist()
@@ -71,6 +78,16 @@ class RowTagger:
             return ids, None
         inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
         table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
+        extras = {
+            name: cells[name].values  # noqa: PD011 - Arrow
+            if name in cells
+            else to_input(piece[name], find_declared(piece.field(name)))
+            for name in self.extras
+            if name in cells or name in piece.schema.names
+        }
+        if extras:
+            predicted = pa.table(extras).take(answers.inputs.index.to_numpy())
+            table = table.append_column(_EXTRAS, predicted.to_struct_array())
         if digests := [_digest_subjects(one, piece, answers) for one in self.subjects]:
             joined = list(map(join_subjects, digests[0], digests[-1]))
             table = table.append_column(_SUBJECT, pa.array(joined, pa.string()))
@@ -103,7 +120,10 @@ class BatchRecorder:
         subjects: tuple[SubjectColumn, ...] = (default,) if default else ()
         if job.subject and not (default and default.name == job.subject):
             subjects = (SubjectColumn(job.subject), *subjects)
-        self.tagger = RowTagger(self._id, choice.revision, segments, subjects)
+        lookup = model.package.views.lookup_columns if model.package.views else ()
+        extras = (one.name for one in (*lookup, *find_recorded_columns(model.package).optional))
+        self.tagger = RowTagger(self._id, choice.revision, segments, subjects, tuple(extras))
+        self.warnings: list[str] = []
 
     def add(self, records: pa.Table) -> None:
         """Spool the rows that the tagger has built for a chunk."""
@@ -119,15 +139,19 @@ class BatchRecorder:
         with closing(open_ledger(url, choice.namespace)) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
+            recorder = BatchInputRecorder(ledger, choice.deployment, self._model.package)
             for part in (part for piece in self._spool for part in piece.to_batches(WRITE_ROWS)):
-                rows = part.drop_columns([_INPUTS]).to_pylist()
+                nested = [name for name in (_INPUTS, _EXTRAS) if name in part.schema.names]
+                rows = part.drop_columns(nested).to_pylist()
                 predictions = [self._build_prediction(row, summary.end) for row in rows]
                 ledger.append_predictions(predictions)
+                recorder.add(predictions, [part[name] for name in nested])
                 if selector is not None:
                     inputs = pa.Table.from_struct_array(part[_INPUTS]).to_pandas()
                     ledger.append_reviews(self._select_reviews(selector, inputs, predictions))
                 done += len(part)
                 on_rows(done)
+            self.warnings = recorder.finish()
             record = SummaryRecord(
                 summary_id=f"batch-{self._id}",
                 deployment=choice.deployment,

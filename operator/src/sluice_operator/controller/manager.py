@@ -31,6 +31,7 @@ from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_active
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.controller.relist import Relister
 from sluice_operator.controller.retention import RetentionCache
 from sluice_operator.controller.server_watch import ServerWatch
@@ -170,6 +171,7 @@ class Operator:
         dependencies = replace(
             built,
             audit=audit,
+            recording=RecordingSync(self.open_ledger, self.queue.add),
             clients=lambda body, spec: replace(
                 built.clients(body, spec),
                 observe_preview=lambda _: self.gateways.observe_preview(body),
@@ -216,6 +218,7 @@ class Operator:
             export_metrics(self.metrics.registry, SERVICE),
             self._dependencies.notifier.run(self.may_write),
             self._dependencies.audit.run(),
+            self._dependencies.recording.run(),
         ):
             self._run()
 

@@ -47,6 +47,7 @@ from sluice_operator.controller.reconcile_result import (
     orphaned_actions,
     pending_writes,
 )
+from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.controller.restore import restore_registry, restore_state
 from sluice_operator.controller.sign_off import read_sign_off
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
@@ -111,6 +112,7 @@ class Dependencies:
     monitors: MonitorStates = field(default_factory=MonitorStates)
     notifier: Notifier = field(default_factory=Notifier)
     audit: AuditWriter = field(default_factory=AuditWriter)
+    recording: RecordingSync = field(default_factory=RecordingSync)
     gateway: Callable[[Object, Spec], tuple[Condition, ...]] = lambda _body, _spec: ()
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
@@ -170,6 +172,7 @@ class Reconciler:
             self._deps.registry_of(key).forget(key)
         self._deps.notifier.forget_all()
         self._deps.audit.forget_all()
+        self._deps.recording.forget_all()
         self._states.clear()
 
     def urgent_keys(self) -> tuple[Key, ...]:
@@ -197,6 +200,7 @@ class Reconciler:
             self._deps.registry_of(key).forget(key)
             self._deps.notifier.forget(key)
             self._deps.audit.forget(key)
+            self._deps.recording.forget(key)
             return None
         problems: list[str] = []
         try:
@@ -269,6 +273,7 @@ class Reconciler:
         conditions = resolved.conditions + moving + deps.gateway(body, spec) + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
+        reports += deps.recording.observe(key, spec.recording)
         state.external = ExternalStatus(
             conditions=conditions + reports,
             governance=governed.status,

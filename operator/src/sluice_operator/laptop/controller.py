@@ -34,6 +34,7 @@ from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.recording import LOCAL_REFRESH_SECONDS, RecordingSync
 from sluice_operator.controller.stage_signer import SWEEP_SECONDS, StageSigner
 from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key, WorkQueue
@@ -122,6 +123,7 @@ class Controller:
         sources = open_ledger and AuditSources(open_ledger, home.objects, store, clients.clock)
         self.audit, self._is_recording = AuditWriter(sources, clock), False
         self.audit.notify = self._queue.add
+        self._inputs = RecordingSync(open_ledger, self._queue.add, LOCAL_REFRESH_SECONDS)
         self._streams = (
             StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
         )
@@ -137,6 +139,7 @@ class Controller:
             streams=self._streams,
             notifier=self._notifier,
             audit=self.audit,
+            recording=self._inputs,
             ledger_state=lambda _key: _read_ledger_state(home),
             gateway=gateway.apply if gateway else lambda *_: (),
         )
@@ -160,7 +163,13 @@ class Controller:
     def run(self, stop: threading.Event) -> None:
         """Run until `stop` is set."""
         streams = self._streams.run() if self._streams else nullcontext()
-        with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run(), self.audit.run():
+        with (
+            self.registry.run(REGISTRY_SECONDS),
+            streams,
+            self._notifier.run(),
+            self.audit.run(),
+            self._inputs.run(),
+        ):
             while not stop.is_set():
                 version = self._read_version()
                 self.reconcile_due()

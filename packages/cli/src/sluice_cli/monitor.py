@@ -102,6 +102,7 @@ def print_monitor(view: MonitorView) -> None:
     panel = TitledPanel(
         " · ".join(filter(None, title)),
         Text.assemble(render_state(view.state), "  ", view.message),
+        *([Text(f"recorded inputs: {view.recording}")] if view.recording else ()),
         *(_render_status(status, is_outdated=view.state == OUTDATED) if status else ()),
     )
     console.print(panel)

@@ -56,6 +56,11 @@ class MonitorReport:
     _status: "MonitorStatus" = field(repr=False)
 
     @property
+    def recording(self) -> str:
+        """What `spec.recording` has stored, or an empty string."""
+        return self._view.recording
+
+    @property
     def signals(self) -> "pd.DataFrame":
         """The state and finding of each signal, alarms first. An outdated state is `was STATE`."""
         from sluice.services.monitor.wording import SIGNAL_HEAD
@@ -127,6 +132,8 @@ class MonitorReport:
         if self._view.status:
             fields |= {"model": self.model, "traffic": wording.format_traffic(status)}
             fields["incident"] = self.incident or "none open"
+        if self.recording:
+            fields["recorded inputs"] = self.recording
         columns = wording.format_inputs(wording.rank_columns(status.inputs))
         tables = {
             wording.SIGNAL_HEAD: self._list_signals(),

@@ -46,7 +46,7 @@ class LookupFields:
         """
         column, rows = self._time, count_rows(sent)
         if column is not None and column.name in sent:
-            return _to_microseconds(sent[column.name])
+            return to_microseconds(sent[column.name])
         if column is None or not (values := read_extra_input(tensors, column.name)):
             return [None] * rows
         if len(values) != rows:
@@ -54,14 +54,14 @@ class LookupFields:
                 column, f"has {len(values)} rows, but the keys have {rows}", "LengthMismatch"
             )
         try:
-            return _to_microseconds(self._parse_times(list(values)))
+            return to_microseconds(self._parse_times(list(values)))
         except InvalidValueError as error:
             raise RejectedRequestError([error.to_problem(column.name)]) from None
 
 
 def _read_key(key: Column, spelling: Spelling, tensors: Inputs, values: Array) -> list[Any]:
     if key.type is ColumnType.TIMESTAMP:
-        return _to_microseconds(values)
+        return to_microseconds(values)
     if key.type is ColumnType.STRING:
         return [(one.strip() or None) if isinstance(one, str) else None for one in values]
     listed: list[Any] = values.tolist()
@@ -82,7 +82,8 @@ def _read_key(key: Column, spelling: Spelling, tensors: Inputs, values: Array) -
     ]
 
 
-def _to_microseconds(times: Array) -> list[int | None]:
+def to_microseconds(times: Array) -> list[int | None]:
+    """Return times in microseconds since 1970, with None for a missing one."""
     numbers = times.astype(np.int64).tolist()
     return [None if gap else one for one, gap in zip(numbers, np.isnat(times), strict=True)]
 

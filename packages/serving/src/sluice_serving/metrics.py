@@ -56,6 +56,7 @@ MONITOR_DROPPED = Counter(
 MONITOR_ERRORS = Counter(
     "sluice_summary_ship_errors", "Failed ledger requests for monitoring data", LABELS
 )
+INPUTS_DROPPED = Counter("sluice_inputs_dropped", "Sampled rows that were not recorded", LABELS)
 FEATURE_ROWS = Counter("sluice_feature_rows", "Rows that were looked up", (*LABELS, "view"))
 FEATURE_UNKNOWN = Counter(
     "sluice_feature_unknown_rows", "Rows whose entity the view does not have", (*LABELS, "view")

@@ -24,6 +24,7 @@ from sluice_serving.errors import (
 )
 from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.input_histogram import InputHistogram
+from sluice_serving.input_recorder import Extras
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import RequestMetrics, register_histogram
 from sluice_serving.model_loader import format_exception, format_versions
@@ -68,6 +69,7 @@ class PredictedRows(NamedTuple):
     features: ServedFeatures | None = None
     """The inputs that were looked up, or None if the model has no views."""
     subjects: list[str | None] | None = None
+    extras: Extras | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -201,7 +203,8 @@ class ModelService:
             self.histogram.add(columns, copy=False)
             segments = self.tagger.tag(request.inputs, columns) if self.recorder else None
         answer = predict_columns(self.predictor, columns)
-        return PredictedRows(columns, answer, segments, features, subjects)
+        extras = self.traffic.inputs.read_extras(request.inputs) if self.traffic else None
+        return PredictedRows(columns, answer, segments, features, subjects, extras)
 
     def respond(self, request: Request, identity: RequestIdentity, rows: PredictedRows) -> Response:
         """Record the unmodified predictions, and build the response.
@@ -255,7 +258,7 @@ class ModelService:
         if self.recorder is not None:
             self.recorder.record(answered)
         if (traffic := self._select_traffic(identity)) is not None:
-            traffic.record(answered, rows.columns)
+            traffic.record(answered, rows.columns, rows.features, rows.extras)
         if rows.features and self.traffic and self.traffic.features:
             self.traffic.features.record(answered, rows.features)
 

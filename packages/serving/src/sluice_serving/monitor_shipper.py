@@ -18,6 +18,7 @@ from sluice_package.reference import Reference
 from sluice_package.review_policy import ReviewPolicy
 
 from sluice_serving.feature_logger import FeatureLogger
+from sluice_serving.input_recorder import InputRecorder
 from sluice_serving.metrics import MonitorMetrics
 from sluice_serving.review_sampler import ReviewSampler
 from sluice_serving.segment_tagger import SegmentTagger
@@ -62,6 +63,7 @@ class MonitorShipper:
         self._ledger: Ledger | None = None
         self._failures_in_a_row = 0
         polling = LOCAL_POLICY_SECONDS if find_sqlite_file(settings.ledger) else POLICY_SECONDS
+        self._polling = polling
         self._tasks = [
             _Task("store the monitoring baseline", self._put_reference, REFERENCE_SECONDS),
             _Task("read the review policy", self._read_policy, polling),
@@ -80,6 +82,11 @@ class MonitorShipper:
             0, _Task("store the feature views", features.publish_views, REFERENCE_SECONDS)
         )
         self._tasks.append(_Task("send served features", features.send))
+
+    def add_inputs(self, inputs: InputRecorder) -> None:
+        """Also send recorded inputs, after everything else. Call this before `ship`."""
+        self._tasks.append(_Task("read the recording policy", inputs.follow_policy, self._polling))
+        self._tasks.append(_Task("send recorded inputs", inputs.send))
 
     def ship(self, now: float) -> float:
         """Run the tasks that are due at the monotonic time `now`. Never raises.

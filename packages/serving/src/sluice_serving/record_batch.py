@@ -117,7 +117,9 @@ class BatchScorer:
             records = self._select(part)
             segments = self._service.tagger.tag(records, columns)
             subjects = self._service.subjects.find_default(records, len(part))
-            return PredictedRows(columns, answer, segments, features, subjects)
+            traffic = self._service.traffic
+            extras = traffic.inputs.read_extras(records) if traffic else None
+            return PredictedRows(columns, answer, segments, features, subjects, extras)
 
         for part in self._isolate(rows, predict) if rows else ():
             self._scored.parts.append(part)  # as they come, because they count as progress
@@ -193,9 +195,11 @@ def record_traffic(service: ModelService, batch: RecordBatch, scored: ScoredBatc
         if traffic is None:
             continue
         records = (_pick(batch.ids, rows), _pick(batch.subjects, rows))
-        answered = AnsweredRequest("", mirrored, predicted.answer, now, records=records)
+        answered = AnsweredRequest(
+            "", mirrored, predicted.answer, now, records=records, row_subjects=predicted.subjects
+        )
         if not mirrored:
-            traffic.record(answered, predicted.columns)
+            traffic.record(answered, predicted.columns, predicted.features, predicted.extras)
         if predicted.features and traffic.features:
             traffic.features.record(answered, predicted.features)
     for *_, error in scored.problems:

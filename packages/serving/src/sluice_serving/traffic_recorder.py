@@ -17,11 +17,13 @@ from sluice_package.portable.columns import Columns
 from sluice_package.reference import Reference
 
 from sluice_serving.feature_logger import FeatureLogger
+from sluice_serving.input_recorder import Extras, InputRecorder, ServedInputs
 from sluice_serving.metrics import MonitorMetrics
 from sluice_serving.monitor_shipper import MonitorShipper
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels
 from sluice_serving.review_sampler import ReviewSampler
 from sluice_serving.segment_tagger import SegmentTagger
+from sluice_serving.served_features import ServedFeatures
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.summary_queue import SummaryQueue
 from sluice_serving.trace import TraceLog
@@ -64,6 +66,8 @@ class TrafficRecorder:
                 settings, LoggedViews.from_package(package, package.views)
             )
             self.shipper.add_feature_log(self.features)
+        self.inputs = InputRecorder(settings, package)
+        self.shipper.add_inputs(self.inputs)
         is_local = find_sqlite_file(settings.ledger) is not None
         self._interval = LOCAL_SUMMARY_SECONDS if is_local else SUMMARY_SECONDS
         self._due = 0.0
@@ -80,8 +84,16 @@ class TrafficRecorder:
         self._shipping.start()
         atexit.register(self.close)
 
-    def record(self, answered: AnsweredRequest, columns: Columns) -> None:
+    def record(
+        self,
+        answered: AnsweredRequest,
+        columns: Columns,
+        features: ServedFeatures | None = None,
+        extras: Extras | None = None,
+    ) -> None:
         """Add a completed request. Its columns must not be modified later."""
+        if self.inputs.is_active:
+            self.inputs.record(ServedInputs(answered, columns, features, extras))
         with self._lock:
             if self._closing.is_set() or self._batch.values > MAX_WAITING_VALUES:
                 self._metrics.dropped.inc(len(answered.answer.predictions))
@@ -124,6 +136,7 @@ class TrafficRecorder:
         self._closing.set()
         self._wake.set()
         self._shipping.join(CLOSE_SECONDS)
+        self.inputs.close()
         if lost := self._summaries.clear():
             self._metrics.dropped.inc(lost)
             logger.error(
@@ -135,13 +148,14 @@ class TrafficRecorder:
             self._wake.wait(TICK_SECONDS)
             self._wake.clear()
             self.count(time.monotonic())
+            self.inputs.encode()
         self.count(time.monotonic())
 
     def _run_shipper(self) -> None:
-        wait = 0.0
-        while not self._closing.wait(wait):
-            wait = max(self.shipper.ship(time.monotonic()), TICK_SECONDS)
+        while not self._closing.wait(max(self.shipper.ship(time.monotonic()), TICK_SECONDS)):
+            pass
         self._counting.join()
+        self.inputs.encode()
         self.shipper.ship(time.monotonic())
         self.shipper.disconnect()
 

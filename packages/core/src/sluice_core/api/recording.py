@@ -8,6 +8,9 @@ from pydantic import Field
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Decimal, Duration, Quantity
 
+INPUTS_RECORDED = "InputsRecorded"
+"""The condition that reports what is stored."""
+
 
 class Recording(ApiModel):
     """Stores inputs in the ledger, for backtests, reviews and retraining."""
@@ -17,4 +20,4 @@ class Recording(ApiModel):
     max_size: Quantity = "1Gi"
     """Limit for the deployment's stored inputs. The oldest are deleted first."""
     retention: Annotated[Duration, Field(gt=timedelta(0))] = timedelta(days=90)
-    """How long inputs are kept."""
+    """How long inputs and their labels are kept, even after predictions have expired."""

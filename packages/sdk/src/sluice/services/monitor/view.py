@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from sluice_core.api.modelmonitor import ColumnStatus, ModelMonitor, MonitorStatus
+from sluice_core.api.recording import INPUTS_RECORDED
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError
@@ -52,6 +53,8 @@ class MonitorView:
     message: str
     status: MonitorStatus | None = None
     next_command: str = ""
+    recording: str = ""
+    """What `spec.recording` has stored, if anything."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return the values that `-o json` prints."""
@@ -61,6 +64,7 @@ class MonitorView:
             "message": self.message,
             "next": self.next_command,
             "status": self.status and self.status.to_dict(),
+            **({"recording": self.recording} if self.recording else {}),
         }
 
 
@@ -119,7 +123,9 @@ def _read_view(target: Target, place: Rollouts, name: str, now: datetime) -> Mon
             params={"deployment": name},
         )
     monitor = place.cluster.get(MODEL_MONITOR, place.namespace, name)
-    return _build_view(target, name, deployment, monitor, now)
+    conditions = (deployment.get("status") or {}).get("conditions") or ()
+    recording = "".join(one["message"] for one in conditions if one["type"] == INPUTS_RECORDED)
+    return replace(_build_view(target, name, deployment, monitor, now), recording=recording)
 
 
 def _list_views(target: Target, place: Rollouts, now: datetime) -> list[MonitorView]:

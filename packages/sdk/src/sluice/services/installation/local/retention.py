@@ -48,10 +48,12 @@ def set_retention(target: Target, days: int | None) -> None:
 def expire_records(home: Home, *, dry_run: bool = False) -> dict[str, int]:
     """Delete the ledger's records that are past the retention period, and count them by kind."""
     period, file = home.read_retention(), home.root / "ledger.db"
-    if period is None or not file.exists():
+    if not file.exists():
         return {}
     with closing(SqliteLedger(file)) as ledger:
-        return ledger.expire(period, dry_run=dry_run)
+        if not dry_run:
+            ledger.expire_inputs()
+        return ledger.expire(period, dry_run=dry_run) if period else {}
 
 
 @contextmanager

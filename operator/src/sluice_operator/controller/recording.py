@@ -1,0 +1,153 @@
+"""Copies `spec.recording` to the ledger, and reports what it has stored. A pass never waits."""
+
+import logging
+import threading
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+from sluice_core.api.recording import INPUTS_RECORDED, Recording
+from sluice_core.text import format_count, format_message
+from sluice_ledger.interface import Ledger
+from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
+
+from sluice_operator.backend.objects import parse_quantity
+from sluice_operator.controller.audit.sender import OpenLedger
+from sluice_operator.controller.workqueue import Key, WorkQueue
+from sluice_operator.rollout.conditions import Condition
+
+REFRESH_SECONDS, LOCAL_REFRESH_SECONDS = 60.0, 3.0
+IDLE_SECONDS = 600.0
+"""The interval for a deployment without recording, in case a restore has brought back a policy."""
+_MAX_BYTES = 2**62
+
+_log = logging.getLogger(__name__)
+
+
+class RecordingSync:
+    """Keeps the policies of all deployments up to date, also those that are not monitored."""
+
+    def __init__(
+        self,
+        open_ledger: OpenLedger | None = None,
+        notify: Callable[[Key], None] = lambda _key: None,
+        seconds: float = REFRESH_SECONDS,
+    ) -> None:
+        self._open_ledger, self._notify, self._seconds = open_ledger, notify, seconds
+        self._wanted: dict[Key, Recording | None] = {}
+        self._deleted: set[Key] = set()
+        self._conditions: dict[Key, tuple[Condition, ...]] = {}
+        self._ledgers: dict[str, Ledger] = {}
+        self._queue, self._lock = WorkQueue(), threading.Lock()
+
+    def observe(self, key: Key, wanted: Recording | None) -> tuple[Condition, ...]:
+        """Note a deployment's setting, and return its last known condition."""
+        if self._open_ledger is None:
+            return _report("NoLedger", "the operator has no ledger to record in") if wanted else ()
+        with self._lock:
+            self._deleted.discard(key)
+            if key not in self._wanted or self._wanted[key] != wanted:
+                self._wanted[key] = wanted
+                self._queue.add(key)
+            return self._conditions.get(key, ())
+
+    def forget(self, key: Key) -> None:
+        """Stop the recording of a deleted deployment."""
+        with self._lock:
+            if key in self._wanted:
+                self._wanted[key] = None
+                self._deleted.add(key)
+                self._queue.add(key)
+
+    def forget_all(self) -> None:
+        """Stop writing on a change of leader."""
+        with self._lock:
+            self._wanted, self._deleted, self._conditions = {}, set(), {}
+
+    @contextmanager
+    def run(self) -> Generator[None]:
+        """Work in the background for the duration of the block."""
+        threading.Thread(target=self._work, name="recording", daemon=True).start()
+        try:
+            yield
+        finally:
+            self._queue.close()
+
+    def _work(self) -> None:
+        while (key := self._queue.take()) is not None:
+            self._serve(key)
+            self._queue.done(key)
+        for ledger in self._ledgers.values():
+            ledger.close()
+
+    def _serve(self, key: Key) -> None:
+        with self._lock:
+            if key not in self._wanted:
+                return
+            wanted, before = self._wanted[key], self._conditions.get(key, ())
+        try:
+            conditions, has_failed = describe_recording(self._apply(key, wanted)), False
+        except Exception as error:  # noqa: BLE001 - the thread must keep running
+            _log.debug("%s: cannot apply spec.recording", key, exc_info=True)
+            if ledger := self._ledgers.pop(key[0], None):
+                ledger.close()
+            problem = _report("LedgerUnavailable", f"cannot apply spec.recording: {error}")
+            conditions, has_failed = problem if wanted or before else (), True
+        with self._lock:
+            self._conditions[key] = conditions
+            if key in self._deleted and not (wanted or has_failed):
+                self._deleted.remove(key)
+                del self._wanted[key], self._conditions[key]
+                return
+        self._queue.add(key, self._seconds if conditions or has_failed else IDLE_SECONDS)
+        if conditions != before:
+            self._notify(key)
+
+    def _apply(self, key: Key, wanted: Recording | None) -> RecordingStatus:
+        assert self._open_ledger is not None
+        namespace, name = key
+        if namespace not in self._ledgers:
+            self._ledgers[namespace] = self._open_ledger(namespace)
+        ledger, policy = self._ledgers[namespace], _to_policy(wanted) if wanted else None
+        status = ledger.read_recording(name)
+        if status.policy == policy and not status.rows:
+            return status
+        ledger.set_recording(name, policy)  # also deletes expired rows
+        return ledger.read_recording(name)
+
+
+def describe_recording(status: RecordingStatus) -> tuple[Condition, ...]:
+    """Return the condition, unless recording is off and no rows remain."""
+    stored = "no rows are stored"
+    if status.oldest is not None:
+        since = f"{datetime.fromtimestamp(status.oldest, UTC):%Y-%m-%d %H:%M} UTC"
+        stored = f"{format_count(status.rows, 'row')} since {since}, {status.labelled:,} labelled"
+    if (policy := status.policy) is None:
+        return (
+            _report("Stopped", f"stopped; kept until they expire: {stored}") if status.rows else ()
+        )
+    parts = [f"{stored} ({status.bytes / policy.max_bytes:.0%} of maxSize)"]
+    if policy.sample_rate < 1:
+        parts.append(f"{policy.sample_rate * 100:g}% of the rows are sampled")
+    if status.evicted:
+        parts.append(f"maxSize has deleted {format_count(status.evicted, 'row')} early")
+    if status.dropped:
+        cause = status.problem and f", most recently because {status.problem}"
+        parts.append(f"{format_count(status.dropped, 'row')} dropped{cause}")
+    if status.withheld:
+        parts.append(f"personal columns are withheld: {', '.join(status.withheld)}")
+    return _report("RowsDropped" if status.problem else "Recording", "; ".join(parts))
+
+
+def _to_policy(wanted: Recording) -> RecordingPolicy:
+    size = parse_quantity(wanted.max_size or Recording().max_size)
+    return RecordingPolicy(
+        sample_rate=wanted.sample_rate,
+        max_bytes=min(int(size), _MAX_BYTES),
+        retention_seconds=wanted.retention.total_seconds(),
+    )
+
+
+def _report(reason: str, message: str) -> tuple[Condition, ...]:
+    text, is_true = format_message(message), reason == "Recording"
+    return (Condition(type=INPUTS_RECORDED, status=is_true, reason=reason, message=text),)
