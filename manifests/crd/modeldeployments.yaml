@@ -1398,7 +1398,8 @@ spec:
                     maxLength: 20
                     pattern: ^([1-9][0-9]{0,14}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|k|M|G|T)?)?$
                   retention:
-                    description: How long inputs are kept.
+                    description: How long inputs and their labels are kept, even after predictions have
+                      expired.
                     type: string
                     default: 2160h
                     maxLength: 20

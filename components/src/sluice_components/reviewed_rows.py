@@ -1,5 +1,6 @@
 """Identifies the reviewed rows in a training table, and reports on them."""
 
+import hashlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,6 +16,9 @@ REVIEWED_BY: Final = "reviewed:by"
 """The column that names the reviewer. It is missing for rows from the source."""
 REPORT_KEY: Final = "reviewed"
 """The key of the report in the table's attributes and in the lineage's `data`."""
+RECORDED: Final = "(recorded)"
+"""The value of `REVIEWED_BY` for the rows of `spec.recording`."""
+_KEY_DIGITS: Final = 12
 _MOST_NAMED: Final = 20
 
 
@@ -31,6 +35,8 @@ class ReviewReport(BaseModel):
     """Training row counts by feature that was not stored and is therefore missing."""
     keys: str = ""
     """The space-separated keys of all these rows, used to recognize later ones."""
+    latest: float | None = Field(default=None, exclude_if=lambda value: value is None)
+    """With `reviewed.recorded`: no added row was served later, in seconds since 1970."""
 
     @property
     def rows(self) -> int:
@@ -40,12 +46,21 @@ class ReviewReport(BaseModel):
     def describe(self) -> str:
         """Return a one-line summary for the terminal and the model card."""
         parts = {
-            ", labelled by": self.by,
+            ", labelled by": {name: rows for name, rows in self.by.items() if name != RECORDED},
             "; excluded:": self.left_out,
             "; inputs that were not recorded and count as missing:": self.lacking,
         }
         details = (f"{what} {format_reasons(n, {}, _MOST_NAMED)}" for what, n in parts.items() if n)
-        return f"{format_count(self.rows, 'reviewed row')} added for training{''.join(details)}"
+        recorded = self.by.get(RECORDED, 0)
+        added = format_count(self.rows - recorded, "reviewed row")
+        if self.latest is not None:
+            added = f"{format_count(recorded, 'recorded row')} and {added}"
+        return f"{added} added for training{''.join(details)}"
+
+
+def build_row_key(request_id: str, row: int) -> str:
+    """Return a row's entry in `ReviewReport.keys`, which hides its request ID."""
+    return hashlib.sha256(f"{row} {request_id}".encode()).hexdigest()[:_KEY_DIGITS]
 
 
 def read_review_report(attributes: Mapping[Any, Any]) -> ReviewReport | None:

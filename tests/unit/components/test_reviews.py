@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.project.config import Reviewed
-from sluice_components.reviewed_rows import REVIEWED_BY
+from sluice_components.reviewed_rows import RECORDED, REVIEWED_BY
 from sluice_components.reviews.ledger import read_reviews, read_served_views
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
@@ -17,7 +17,9 @@ from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from sluice_package.schema import Column
+from support.ledger.inputs import record_inputs
 from support.ledger.review_rows import review_row
+from support.ledger.rows import truth
 from support.messages import assert_message, raises
 from support.models.view_packages import DEBTS, debt_package
 
@@ -116,3 +118,28 @@ def test_only_the_ledger_of_a_project_that_was_never_served_may_be_absent(tmp_pa
     with raises(SourceError, "LedgerNotConfigured", "reviewed.ledger"):
         read_reviews("s3://bucket", Reviewed(deployment="loans"))
     assert not list(tmp_path.iterdir())
+
+
+def test_recorded_rows_are_added_except_for_the_newest_and_those_of_the_source(tmp_path):
+    url = sqlite_url(tmp_path / "ledger.db")
+    reviewed = Reviewed(deployment="loans", ledger=url, recorded={"max_rows": 7})
+    with closing(open_ledger(url)) as ledger:
+        for at, size in enumerate([20, 0.1, 9.9, None, 24, 25, 26, 27, 28, 29, 30]):
+            shop = {} if size is None else {"shop": [int(size)]}
+            record_inputs(
+                ledger, "loans", {"size": [float(size or 0)]} | shop, ids=[f"{at}"], at=at
+            )
+        ledger.append_labels(truth(f"{at}") for at in range(10))
+        rows = read_reviews(tmp_path, reviewed)
+        ledger.append_labels([truth("10"), truth("7", "0", correction=True)])
+    plan = ReviewPlan(reviewed=reviewed, features=FEATURES[:2], target="y")
+    whole, report = add_reviews(ROWS[:80], ROWS[80:], rows, plan)
+    assert (sorted(whole["size"][80:]), report.by, report.latest) == (
+        [24, 25, 26, 27],
+        {RECORDED: 4},
+        7,
+    )
+    assert report.left_out == {"in the source": 1, "in the hold-out": 1, "shop: not recorded": 1}
+    fewer = Reviewed(deployment="loans", ledger=url, recorded={"max_rows": 1})
+    assert [one.label for one in read_reviews(tmp_path, fewer).values()] == ["0"]
+    assert read_reviews(tmp_path, fewer, report.keys.split()).keys() == rows.keys()

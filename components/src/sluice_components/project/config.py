@@ -106,6 +106,15 @@ class Registration(Section):
     """Alias that is moved to the new version."""
 
 
+class Recorded(Section):
+    """Which labelled rows of the deployment's `spec.recording` are used for training."""
+
+    reserve: float = Field(default=0.2, ge=0, lt=1)
+    """Share of the labelled rows, starting from the newest, that stays unseen for backtests."""
+    max_rows: int = Field(default=100_000, ge=1, le=1_000_000)
+    """Maximum number of rows to add. The oldest are left out."""
+
+
 class Reviewed(Section):
     """The source of the rows labelled with `sluice review`."""
 
@@ -117,6 +126,8 @@ class Reviewed(Section):
     Defaults to `SLUICE_LEDGER_URL`, then to the ledger in `SLUICE_HOME` or in `.sluice` next to the
     project file.
     """
+    recorded: Recorded | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Also train on recorded inputs that have a label. Use `{}` for the defaults."""
 
     @field_validator("ledger")
     @classmethod

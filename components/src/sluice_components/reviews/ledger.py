@@ -1,6 +1,5 @@
 """Reads reviewed rows from the ledger."""
 
-import hashlib
 import json
 import os
 from collections.abc import Collection, Iterator
@@ -18,10 +17,11 @@ from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.parameter import unpack
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.project.config import Reviewed
+from sluice_components.reviewed_rows import build_row_key
+from sluice_components.reviews.recorded import read_recorded, select_recorded
 from sluice_components.step_failure import report_permanent_failure
 
 URL_VARIABLE: Final = "SLUICE_LEDGER_URL"
-_KEY_DIGITS: Final = 12
 
 
 def iterate_reviews(ledger: Ledger, deployment: str, *, labelled: bool) -> Iterator[ReviewRow]:
@@ -58,8 +58,10 @@ def find_ledger(base: Path | str, reviewed: Reviewed) -> str | None:
     return sqlite_url(file) if file.exists() else None
 
 
-def read_reviews(base: Path | str, reviewed: Reviewed) -> dict[str, ReviewRow]:
-    """Return the rows labelled in a review, sorted by hashed keys that hide the request ID.
+def read_reviews(
+    base: Path | str, reviewed: Reviewed, keys: Collection[str] | None = None
+) -> dict[str, ReviewRow]:
+    """Return the reviewed and recorded rows to train on, or those with `keys`, sorted by key.
 
     Raises:
         SourceError: The ledger cannot be read.
@@ -70,8 +72,11 @@ def read_reviews(base: Path | str, reviewed: Reviewed) -> dict[str, ReviewRow]:
     assert reviewed.deployment is not None, "`Project.review_source` names it"
     with _open_reviews(url, reviewed) as ledger:
         labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
-        rows = {_build_key(row): row for row in labelled if row.labelled_by}
-    return {key: rows[key] for key in sorted(rows)}
+        rows = {build_row_key(row.request_id, row.row): row for row in labelled if row.labelled_by}
+        if reviewed.recorded:
+            wanted = keys or select_recorded(ledger, reviewed.deployment, reviewed.recorded)
+            rows = read_recorded(ledger, reviewed.deployment, set(wanted)) | rows
+    return {key: rows[key] for key in sorted(rows if keys is None else rows.keys() & keys)}
 
 
 def read_served_views(
@@ -120,7 +125,3 @@ def digest_reviews(base: Path | str, reviewed: Reviewed) -> str:
 def digest_reviews_plain(base: str, reviewed: dict[str, Any]) -> str:
     """Run `digest_reviews` with plain pipeline arguments."""
     return digest_reviews(base, Reviewed.model_validate(unpack(reviewed)))
-
-
-def _build_key(row: ReviewRow) -> str:
-    return hashlib.sha256(f"{row.row} {row.request_id}".encode()).hexdigest()[:_KEY_DIGITS]

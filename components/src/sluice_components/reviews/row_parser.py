@@ -13,7 +13,7 @@ from sluice_package.review_policy import HIDDEN
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.model_inputs import class_text
-from sluice_components.reviewed_rows import REVIEWED_BY
+from sluice_components.reviewed_rows import RECORDED, REVIEWED_BY
 
 
 def _to_utc(moment: datetime) -> datetime:
@@ -63,6 +63,10 @@ class RowParser:
             for one in self._features
             if one.name in inputs and not (one.personal and inputs[one.name] == HIDDEN)
         }
+        if row.labelled_by == RECORDED and len(values) < len(self._features):
+            # So many rows without a feature would change what the model learns from it.
+            lacking = next(one.name for one in self._features if one.name not in values)
+            raise UnfitRowError(f"{lacking}: not recorded")
         if not values:
             raise UnfitRowError("without any of the features")
         return values | {self._target: self._parse_label(row), REVIEWED_BY: row.labelled_by}

@@ -13,7 +13,7 @@ from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.model_inputs import select_inputs
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
-from sluice_components.reviewed_rows import REPORT_KEY, REVIEWED_BY, ReviewReport
+from sluice_components.reviewed_rows import RECORDED, REPORT_KEY, REVIEWED_BY, ReviewReport
 from sluice_components.reviews.ledger import read_reviews, read_served_views
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.row_parser import RowParser, UnfitRowError
@@ -50,9 +50,11 @@ def add_reviews(
         leaks = _is_held_out(part, train, holdout, known)
         if plan.owner and set(plan.owner) <= set(known):
             leaks |= _is_held_out(part, train, holdout, plan.owner)
-        parts.append(part[~leaks])
+        copies = _is_in_source(part, train, known) & ~leaks
+        parts.append(part[~leaks & ~copies])
         # Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
         left_out["in the hold-out"] += int(leaks.sum())
+        left_out["in the source"] += int(copies.sum())
         lacking.update({one.name: len(parts[-1]) for one in plan.features if one.name not in names})
     whole = pd.concat(parts, ignore_index=True)
     report = ReviewReport(
@@ -60,6 +62,9 @@ def add_reviews(
         left_out=_rank(left_out),
         lacking=_rank(lacking),
         keys=" ".join(rows),
+        latest=max((row.at for row in rows.values()), default=0)
+        if plan.reviewed.recorded
+        else None,
     )
     whole.attrs = {**train.attrs, REPORT_KEY: report.model_dump_json()}
     return whole, report
@@ -81,9 +86,7 @@ def add_reviews_plain(
         SourceError: The ledger cannot be read.
     """
     wanted = ReviewPlan.model_validate(unpack(plan))
-    rows = read_reviews(base, wanted.reviewed) if keys is None or keys else {}
-    if keys is not None:
-        rows = {key: rows[key] for key in keys if key in rows}
+    rows = read_reviews(base, wanted.reviewed, keys) if keys is None or keys else {}
     train, holdout = read_frame(paths["rows"]), Dataset.open(paths["holdout"])
     revisions = {row.revision for row in rows.values()} if wanted.views else set()
     served = read_served_views(base, wanted.reviewed, revisions)
@@ -115,6 +118,17 @@ def _is_held_out(
     for frame in holdout.iter_frames(names) if isinstance(holdout, Dataset) else [holdout]:
         is_held |= np.isin(asked, _hash_inputs(frame, names))
     return is_held & ~np.isin(asked, _hash_inputs(train, names))
+
+
+def _is_in_source(
+    part: pd.DataFrame, train: pd.DataFrame, names: Sequence[str]
+) -> NDArray[np.bool_]:
+    """Mark the recorded rows that equal a unique training row, and would count twice."""
+    is_recorded = (part[REVIEWED_BY] == RECORDED).to_numpy(dtype=bool)
+    if not is_recorded.any():
+        return is_recorded
+    hashes, counts = np.unique(_hash_inputs(train, names), return_counts=True)
+    return is_recorded & np.isin(_hash_inputs(part, names), hashes[counts == 1])
 
 
 def _hash_inputs(frame: pd.DataFrame, names: Sequence[str]) -> NDArray[np.uint64]:

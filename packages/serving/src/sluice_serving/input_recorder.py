@@ -130,7 +130,7 @@ class InputRecorder:
             self._drop(round(rows * policy.sample_rate), problem)
 
     def send(self, ledger: InputStore) -> None:
-        """Send the blocks and the number of dropped rows. After a `StoreError`, they stay queued."""
+        """Send the blocks, and report dropped rows. After a `StoreError`, they stay queued."""
         for _ in range(len(self._blocks)):
             block, size = self._blocks[0]
             try:

@@ -63,7 +63,7 @@ class MonitorShipper:
         self._ledger: Ledger | None = None
         self._failures_in_a_row = 0
         polling = LOCAL_POLICY_SECONDS if find_sqlite_file(settings.ledger) else POLICY_SECONDS
-        self._polling = polling
+        self._polling = max(polling, 2 * LOCAL_POLICY_SECONDS)
         self._tasks = [
             _Task("store the monitoring baseline", self._put_reference, REFERENCE_SECONDS),
             _Task("read the review policy", self._read_policy, polling),

@@ -12,10 +12,12 @@ from sluice_components.predict.model import choose_stable
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Label, PairQuery
 from sluice_ledger.segments import request_segments
+from sluice_ledger.sqlite import store
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
+from support.ledger.inputs import POLICY
 from support.ledger.postgres_server import postgres
 from support.ledger.service import service, token_of
 from support.messages import assert_message, raises
@@ -45,6 +47,7 @@ def test_a_batch_counts_once_for_monitor_and_review_and_never_for_gates(tmp_path
     url, ledger = opened
     policy = DocumentKey(kind=DocumentKind.REVIEW_POLICY, deployment="loans", name="loans-1")
     ledger.put_document(policy, '{"random": 1}')
+    ledger.set_recording("loans", POLICY)
     for _ in range(2):
         ids = answer(tmp_path, f"{TWO_LOANS}9,5,3,north,1\n", ledger=url, model=STABLE)[
             "request_id"
@@ -60,6 +63,8 @@ def test_a_batch_counts_once_for_monitor_and_review_and_never_for_gates(tmp_path
     ledger.append_labels(Label(request_id=one, row=0, label="1.0", at=1.0) for one in ids.dropna())
     labelled = ledger.read_labelled("loans", name_batch_revision("loans-1"), 0).answers
     assert sorted((one.prediction, one.label) for one in labelled) == [("0", "1"), ("1", "1")]
+    (recorded,) = ledger.read_inputs("loans", 0).blocks
+    assert (recorded.columns["age"], recorded.labels) == ([20, 80], ["1.0", "1.0"])
     assert ledger.arm_outcomes("loans", "loans-1", 0).total == 0
     assert ledger.predicted_classes("loans", "loans-1", 0).counts == ()
 
@@ -174,3 +179,12 @@ def test_a_failing_candidate_does_not_fail_the_batch_and_gains_no_evidence(tmp_p
     report = run_batch(tmp_path, **asked)
     assert (report.recorded, report.mirrored) == (True, 0)
     assert_message(report.warnings[0], "amount")
+
+
+def test_inputs_that_cannot_be_recorded_only_cause_a_warning(tmp_path, monkeypatch):
+    monkeypatch.setattr(store, "RESERVED_BYTES", 1 << 60)
+    (tmp_path / "in.csv").write_text(TWO_LOANS)
+    with closing(open_ledger(url := sqlite_url(tmp_path / "ledger.db"))) as ledger:
+        ledger.set_recording("loans", POLICY)
+        report = run_batch(tmp_path, ledger=url, model=STABLE)
+        assert (report.recorded, ledger.read_recording("loans").dropped) == (True, 2)

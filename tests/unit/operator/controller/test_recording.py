@@ -1,0 +1,43 @@
+"""The operator copies `spec.recording` to the ledger, and reports what is stored."""
+
+import pytest
+from sluice_core.api.recording import Recording
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.recording import RecordingSync
+from support.eventually import eventually
+from support.ledger.inputs import POLICY, record_inputs
+
+KEY = ("shop", "churn")
+
+
+@pytest.fixture
+def sync(tmp_path):
+    sync = RecordingSync(lambda _: SqliteLedger(tmp_path / "ledger.db"), seconds=0.01)
+    with sync.run():
+        yield sync
+
+
+def wait_for(sync, wanted, reason):
+    eventually(lambda: [one.reason for one in sync.observe(KEY, wanted)] == [reason], within=10)
+    return sync.observe(KEY, wanted)[0].message
+
+
+def test_condition_follows_the_setting_and_the_dropped_rows(sync, tmp_path):
+    wait_for(sync, Recording(), "Recording")
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        assert ledger.read_recording("churn").policy == POLICY
+        record_inputs(ledger, "churn", {"age": [1, 2]}, ids="ab", withheld=["email"])
+        ledger.report_dropped_inputs("churn", 3, "the disk is full")
+    message = wait_for(sync, Recording(), "RowsDropped")
+    assert all(part in message for part in ("2 rows", "3 rows dropped", "disk", "email"))
+    assert "2 rows" in wait_for(sync, None, "Stopped")
+
+
+def test_setting_applies_after_an_outage_and_ends_with_the_deployment(sync, tmp_path):
+    (tmp_path / "ledger.db").mkdir()
+    wait_for(sync, Recording(), "LedgerUnavailable")
+    (tmp_path / "ledger.db").rmdir()
+    wait_for(sync, Recording(), "Recording")
+    sync.forget(KEY)
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        eventually(lambda: ledger.read_recording("churn").policy is None, within=10)
