@@ -10,9 +10,9 @@ from sluice_ledger.label_parser import parse_number, parse_truth_value
 from sluice_package.portable.problems import format_names
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.backtest.model_rows import ModelRows
 from sluice_components.backtest.scored_rows import Values
 from sluice_components.cell_hashes import Mask
+from sluice_components.predict.model_rows import ModelRows
 from sluice_components.table.convert import Converted
 
 ReadColumn = Callable[[str, ColumnType], Converted]

@@ -14,11 +14,11 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import RecordedRows, iterate_inputs
 from sluice_package.schema import ColumnType
 
-from sluice_components.backtest.model_rows import ModelRows
 from sluice_components.cell_hashes import Mask, RowHasher
 from sluice_components.errors import SourceError
 from sluice_components.plural import format_count
 from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_components.predict.model_rows import ModelRows
 from sluice_components.predict.pieces import AddPiece, Pieces
 from sluice_components.predict.source import SourceRows
 from sluice_components.table.convert import Converted

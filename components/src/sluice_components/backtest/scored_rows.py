@@ -2,23 +2,13 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-Values = NDArray[Any]
-"""Classes as an object array of canonical texts, where "" is missing, or numbers, where NaN is."""
+from sluice_components.predict.model_rows import ModelScores, Values
 
-
-class ModelScores(NamedTuple):
-    """One model's results for every row."""
-
-    predictions: Values
-    confidences: NDArray[np.float64]
-    """The probability of the predicted class, as the ledger records it, or NaN."""
-    hashes: NDArray[np.uint64]
-    """Uniform hashes of this model's parsed inputs. They depend on no label, order or format."""
+__all__ = ["ModelScores", "ScoredRows", "Values"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,6 @@ from sluice_package.subjects import find_subject_column
 
 from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels, list_label_columns, read_labels
-from sluice_components.backtest.model_rows import ANCHOR, CANDIDATE, STABLE, ModelRows
 from sluice_components.backtest.recorded import RecordedTable
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_components.backtest.selection import RowSelection
@@ -31,6 +30,7 @@ from sluice_components.personal import find_personal
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.inputs import InputReader
 from sluice_components.predict.job import BatchJob, ModelChoice
+from sluice_components.predict.model_rows import ANCHOR, CANDIDATE, STABLE, ModelRows
 from sluice_components.predict.pieces import LocalPieces
 from sluice_components.predict.source import SourceRows, read_rows
 from sluice_components.predict.views import add_view_features

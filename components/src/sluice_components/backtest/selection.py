@@ -10,10 +10,10 @@ from sluice_package.number_sketch import NumberSketch
 
 from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels
-from sluice_components.backtest.model_rows import CANDIDATE, ModelRows
 from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
 from sluice_components.plural import format_count
+from sluice_components.predict.model_rows import CANDIDATE, ModelRows
 from sluice_components.training_rows import MAX_REPEATS
 
 _MAX_INVALID_LABELS: Final = 0.01

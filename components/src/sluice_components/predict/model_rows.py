@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -14,11 +14,10 @@ from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.schema import Column
 from sluice_package.segments import SegmentColumn
 
-from sluice_components.backtest.scored_rows import ModelScores
-from sluice_components.backtest.seen_rows import SeenRows, TrainingMatcher
-from sluice_components.cell_hashes import Hashes, Mask, RowHasher
+from sluice_components.cell_hashes import Mask, RowHasher
 from sluice_components.predict.answers import BatchModel
 from sluice_components.predict.inputs import Cells, InputReader
+from sluice_components.predict.seen_rows import TrainingMatcher
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.source import Source
@@ -26,6 +25,18 @@ from sluice_components.project.source import Source
 STABLE: Final = "the stable model"
 CANDIDATE: Final = "the candidate"
 ANCHOR: Final = "the anchor"
+Values = NDArray[Any]
+"""Classes as an object array of canonical texts, where "" is missing, or numbers, where NaN is."""
+
+
+class ModelScores(NamedTuple):
+    """One model's results for every row."""
+
+    predictions: Values
+    confidences: NDArray[np.float64]
+    """The probability of the predicted class, as the ledger records it, or NaN."""
+    hashes: NDArray[np.uint64]
+    """Uniform hashes of this model's parsed inputs. They depend on no label, order or format."""
 
 
 class ModelRows:
@@ -118,27 +129,6 @@ class ModelRows:
             for name, key in (("owner", owner), ("entity", project.entity)):
                 if key and rows.columns.keys() >= set(key):
                     self._chunks[name].append(rows.hash_keys(key))
-
-
-def find_training_rows(
-    package: ModelPackage, rows: SourceRows, source: Source, base: str
-) -> SeenRows:
-    """Return which rows of a batch a model has learned from. They need its views' features.
-
-    A row that is dated after all training rows is a new event, even if its inputs are unchanged.
-    """
-    model = ModelRows("", package)
-    reader = model.open_reader(rows, source, base)
-    for piece in rows.pieces:
-        model.matcher.add(_to_hasher(reader.convert(piece), piece))
-    later = model.matcher.find_later()
-    among = np.ones(rows.pieces.rows, dtype=bool) if later is None else ~later
-    return model.matcher.find_seen(among, is_vouched=True)
-
-
-def hash_frame(inputs: pd.DataFrame) -> Hashes:
-    """Return the hashes of `ModelScores` for the inputs in a batch's `Answers`."""
-    return RowHasher.from_frame(inputs).hash_inputs(inputs.columns)
 
 
 def _to_hasher(cells: Cells, piece: pa.Table) -> RowHasher:
