@@ -220,6 +220,11 @@ CASES: tuple[Case, ...] = (
         steps(MIRROR, {"preview": {"testers": ["qa"]}}, {"setWeight": 10}),
     ),
     _pair(
+        "backtest-precedes-a-shadow",
+        steps({"backtest": {}}, MIRROR, {"setWeight": 10}),
+        steps(MIRROR, {"backtest": {}}, {"setWeight": 10}),
+    ),
+    _pair(
         "preview-needs-the-gateway",
         deployment(strategy=PREVIEWED, backend={"type": "SeldonV2"}),
         deployment(strategy=PREVIEWED, backend={"type": "SeldonV1"}),

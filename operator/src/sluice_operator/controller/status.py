@@ -1,5 +1,6 @@
 """Builds the status of a ModelDeployment: for users, and for the next start of the operator."""
 
+import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -155,6 +156,9 @@ class StatusView:
             "verdict": _verdict(spec, status),
             "gates": add_waits(spec, status, gates) or (body.get("status") or {}).get("gates"),
             "backtest": self._show_backtest(body),
+            "backtestGates": json.dumps([gate.to_dict() for gate in spec.gates])
+            if get_code(status.message) == WAITING and spec.starts_backtests
+            else None,
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,

@@ -4,31 +4,42 @@ from collections.abc import Callable
 from functools import lru_cache
 
 from pydantic import ValidationError
-from sluice_core.backtest import BACKTEST, Backtest
+from sluice_core.backtest import BACKTEST, Backtest, name_failure
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 
 from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.status import Status
 
 
 def read_backtest(
     read_document: Callable[[DocumentKey], str],
     read_interface: Callable[[str], ModelInterface | UnknownInterface],
-    deployment: str,
-    stable: str,
-    candidate: str,
+    status: Status,
 ) -> Backtest | None:
     """Return the latest result, or else the monitor's report of a backtest that failed."""
 
     def read(name: str) -> Backtest | None:
-        key = DocumentKey(kind=DocumentKind.BACKTEST, deployment=deployment, name=name)
+        key = DocumentKey(kind=DocumentKind.BACKTEST, deployment=status.deployment, name=name)
         return _parse(read_document(key))
 
-    old, new = read_interface(stable), read_interface(candidate)
+    if status.stable is None or status.candidate is None:
+        return None
+    old, new = read_interface(status.stable.name), read_interface(status.candidate.name)
     if isinstance(old, UnknownInterface) or isinstance(new, UnknownInterface):
         return None
     found = read(new.digest) if new.digest else None
-    return found if found and found.stable == old.digest else read(candidate)
+    if found and found.stable == old.digest:
+        return found
+    if any(state.backtest and state.backtest.facts.labels for state in status.gates.values()):
+        return None  # the ledger is unavailable
+    failure = read(name_failure(status.candidate.name, status.attempt))
+    # A deleted deployment with the same name may have had the same attempt.
+    return (
+        failure
+        if failure and all(one.ended_at < failure.at for one in status.history[:1])
+        else None
+    )
 
 
 @lru_cache(maxsize=16)

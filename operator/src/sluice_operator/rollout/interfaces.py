@@ -18,6 +18,8 @@ from sluice_core.types import (
     Window,
 )
 
+from sluice_operator.rollout.status import Status
+
 
 class ServingEngine(Protocol):
     """Runs revisions and splits traffic between them."""
@@ -65,8 +67,8 @@ class Clients:
     """Returns the package location of each revision, if the engine records it."""
     compare_models: Callable[[Spec, str, str], ModelComparison | None] = lambda *_: None
     """Compares the interfaces of two revisions, given stable's name first."""
-    read_backtest: Callable[[str, str, str], Backtest | None] = lambda *_: None
-    """Returns the latest backtest, given the names of the deployment, stable and the candidate."""
+    read_backtest: Callable[[Status], Backtest | None] = lambda _: None
+    """Returns the latest backtest of the candidate against stable."""
     find_outage: Callable[[str], Outage | None] = lambda _: None
     """Returns a revision's latest requests if it rejected or failed nearly all of them."""
     find_user_traffic: Callable[[str], UserTraffic | None] = lambda _: None

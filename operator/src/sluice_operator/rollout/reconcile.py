@@ -175,9 +175,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
 
 def _read_backtest(spec: Spec, status: Status, clients: Clients) -> Backtest | None:
     """Return a backtest only while it is new to a gate, which keeps the record small."""
-    if not (accepts_backtest(spec, status) and status.stable and status.candidate):
-        return None
-    found = clients.read_backtest(status.deployment, status.stable.name, status.candidate.name)
+    found = clients.read_backtest(status) if accepts_backtest(spec, status) else None
     return None if found is None or is_judged(spec, status, found) else found
 
 

@@ -122,7 +122,7 @@ def run_batch(options: PredictOptions) -> int:
     if options.is_remote:
         return _run_remotely(options)
     batch = options.build_settings()
-    outcome = predict_in_pipeline(batch) if options.pipeline else predict_here(batch, _show_rows)
+    outcome = predict_in_pipeline(batch) if options.pipeline else predict_here(batch, show_rows)
     return print_result(outcome, options)
 
 
@@ -156,7 +156,8 @@ def _run_remotely(options: PredictOptions) -> int:
 
 
 @contextmanager
-def _show_rows() -> Iterator[OnRows]:
+def show_rows() -> Iterator[OnRows]:
+    """Show how many rows are done, as a bar on a terminal and otherwise as log lines."""
     if not err_console.is_terminal:
         yield ProgressLog(err_console.print).show
         return

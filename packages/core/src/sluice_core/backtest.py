@@ -8,7 +8,7 @@ from pydantic import TypeAdapter
 from sluice_core.tally import Tally, TallyQuery
 
 WAITING = "WaitingForBacktest"
-"""The status code with which the operator requests a backtest from the monitor."""
+"""The status code of a backtest step that has no result yet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,3 +47,8 @@ class Backtest:
 
 
 BACKTEST: TypeAdapter[Backtest] = TypeAdapter(Backtest)
+
+
+def name_failure(candidate: str, attempt: int) -> str:
+    """Return the name of the document in which the monitor reports why a backtest did not run."""
+    return f"{candidate}_{attempt}"

@@ -17,6 +17,7 @@ from sluice_monitor.clearance import assess_clearance
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation
 from sluice_monitor.incident_log import IncidentLog
+from sluice_monitor.retraining.backtests import BacktestRunner
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
 from sluice_monitor.skew.skew_watcher import SkewResources, SkewWatcher
 from sluice_monitor.status import build_status
@@ -54,6 +55,7 @@ class Reconciler:
         self._api, self._ledger, self._retrainer = api, ledger, retrainer
         self.watcher = Watcher(ledger, poll_seconds)
         self.skew = SkewWatcher(ledger, resources)
+        self._backtests = retrainer and BacktestRunner(retrainer.launcher, ledger)
         self.watched: Watched | None = None
         self._incidents: IncidentLog | None = None
         self._object: Object | None = None
@@ -97,6 +99,8 @@ class Reconciler:
         if is_enabled:
             found = self.skew.assess(self.watcher.assess(deployment, poll), deployment, poll)
         found = assess_clearance(found, deployment)
+        if self._backtests:
+            self._backtests.reconcile(body, now)
         retraining = RetrainingView()
         if self._retrainer:
             retraining = self._retrainer.reconcile(body, runs, incidents.open, now)

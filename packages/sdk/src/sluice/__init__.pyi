@@ -71,3 +71,5 @@ from .services.packages.keys import SigningKey as SigningKey
 from .services.packages.signing import PackageSignature as PackageSignature
 from .services.stages.promotion import Promotion as Promotion
 from .services.stages.statements import StageStatement as StageStatement
+from .services.backtest.result import BacktestGate as BacktestGate
+from .services.backtest.result import BacktestResult as BacktestResult

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from datetime import date
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
@@ -15,11 +16,18 @@ from sluice._models import ModelReference, Models
 from sluice._options import format_source, to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
+from sluice.services.backtest.result import BacktestResult
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.messages.notices import inform
 
 if TYPE_CHECKING:
     from sluice_components.predict.progress import OnRows
+
+_BACKTEST_ARGUMENTS = {
+    **{f"--{name}": name for name in ("model", "query", "label", "time", "since", "base")},
+    "--recorded": "recorded=True",
+    "--assume-unseen": "assume_unseen=True",
+}
 
 
 class Batches(Models):
@@ -118,6 +126,81 @@ class Batches(Models):
                 levels = [] if keep else [n for n in frame.index.names if n in predictions.columns]
                 predictions = predictions.drop(columns=levels).set_axis(frame.index)
             return build_result(outcome, predictions)
+
+    @public
+    def backtest(
+        self,
+        name: str,
+        data: Any = None,
+        *,
+        model: ModelReference | None = None,
+        query: str = "",
+        label: str = "",
+        time: str = "",
+        since: str | date | None = None,
+        recorded: bool = False,
+        assume_unseen: bool = False,
+        base: PathLike | None = None,
+        progress: bool = False,
+    ) -> BacktestResult:
+        """Judge a candidate against stable on past labels, with the deployment's own gates.
+
+        Each backtest is counted, and makes the next one on the same rows stricter.
+
+        Args:
+            name: The name of the deployment.
+            data: A labelled DataFrame, file, URL or database. Defaults to the source of the
+                backtest step, or else to the recorded inputs or the project's source.
+            model: Defaults to the candidate, or else to the newest version.
+            query: A SELECT statement or a table name, if `data` is a database.
+            label: The column with the labels. Defaults to the model's target.
+            time: The column with each row's time. Defaults to that of the model's project.
+            since: The day, time or age, such as `30d`, from which rows are used.
+            recorded: Whether to use only the inputs that `spec.recording` has stored.
+            assume_unseen: Confirms that a model with unknown training rows has not learned from
+                these rows.
+            base: The folder of the tables that the model's project joins.
+            progress: Whether to print the progress to standard error.
+
+        Raises:
+            NotFoundError: The model, the deployment or the source does not exist.
+        """
+        from sluice.services.audit_trail.times import parse_range
+        from sluice.services.backtest.command import backtest_here
+        from sluice.services.backtest.run import BacktestOptions
+        from sluice.services.tables.frame_file import write_temporarily
+        from sluice.services.tables.frames import to_frame
+
+        shown: dict[str, str] = {}
+        with (
+            translate_errors(_BACKTEST_ARGUMENTS, shown),
+            show_progress(is_shown=progress),
+            ExitStack() as stack,
+        ):
+            if not isinstance(data, str | os.PathLike | None):
+                data = stack.enter_context(write_temporarily(to_frame(data)))
+                shown[str(data)] = "`data`"
+            options = BacktestOptions(
+                table="" if data is None else to_location(data, "data"),
+                query=query,
+                label=label,
+                time=time,
+                since=parse_range(since, None)[0],
+                recorded=recorded,
+                assume_unseen=assume_unseen,
+                base=to_location(base, "base") if base else "",
+                title="a DataFrame" if shown else "",
+            )
+            located = None if model is None else self._locate_model(model)
+            return backtest_here(
+                self._target,
+                name,
+                options,
+                stack.enter_context(_log_rows()),
+                model=located.model if located else "",
+                model_registry=located.registry if located else "",
+                workspace=self._workspace,
+            )
 
     @public
     def remote_batch(

@@ -13,8 +13,9 @@ from sluice_core.errors import SpecError
 from sluice_core.tally import Tally, TallyQuery
 from sluice_core.types import GateQuery, Window
 
+from sluice_operator.judge.e_values import FloatArray
 from sluice_operator.judge.pairs.measures import MEASURES
-from sluice_operator.judge.pairs.rows import PairPage, PairRows, Reference, build_reference
+from sluice_operator.judge.pairs.rows import PairPage, PairRows, Reference, Values, build_reference
 from sluice_operator.judge.pairs.table import add_tallies, tally_page
 
 ReadPage = Callable[[int, int], PairPage]
@@ -60,7 +61,7 @@ def read_window(
         # The ledger was restored, and new records have taken it past the position again.
         cursor = _Cursor(cursor.since, cursor.since, cursor.settings)
         pages = list(islice(_read_pages(read, cursor.since, cursor.since), MAX_PAGES))
-    pairs = min(cursor.pairs + _count_pairs(pages), _get_reference_limit(query.tally))
+    pairs = min(cursor.pairs + _count_pairs(pages), get_reference_limit(query.tally))
     if pairs >= max(2 * cursor.reference.pairs, 1):
         cursor = _start_again(read, query, cursor)
         pages = list(islice(_read_pages(read, cursor.since, cursor.since), MAX_PAGES))
@@ -117,14 +118,15 @@ def _count_pairs(pages: list[PairPage]) -> int:
     return sum(int(page.is_new.sum()) for page in pages)
 
 
-def _get_reference_limit(query: TallyQuery) -> int:
+def get_reference_limit(query: TallyQuery) -> int:
+    """Return how many pairs a complete reference has."""
     return CUT_PAIRS if query.matches_flags else REFERENCE_PAIRS
 
 
 def _start_again(read: ReadPage, query: GateQuery, cursor: _Cursor) -> _Cursor:
     """Return a cursor at the start of the attempt, with a reference from its first pairs."""
     assert query.tally
-    pages, limit = list[PairPage](), _get_reference_limit(query.tally)
+    pages, limit = list[PairPage](), get_reference_limit(query.tally)
     for page in _read_pages(read, cursor.since, cursor.since):
         pages += [page] if page.is_new.any() else []
         if _count_pairs(pages) >= limit:
@@ -135,10 +137,22 @@ def _start_again(read: ReadPage, query: GateQuery, cursor: _Cursor) -> _Cursor:
     count = 1 << min(_count_pairs(pages), limit).bit_length() - 1
     predictions = np.hstack([page.predictions[:, page.is_new] for page in pages])[:, :count]
     confidences = np.hstack([page.confidences[:, page.is_new] for page in pages])[:, :count]
-    reference = build_reference(query.tally, predictions, confidences)
-    _check_task(query.metric, query.tally)
-    _check_default(query.tally, reference)
+    reference = build_checked_reference(query.metric, query.tally, predictions, confidences)
     return start._replace(first=int(pages[0].times[pages[0].is_new][0]), reference=reference)
+
+
+def build_checked_reference(
+    metric: str, query: TallyQuery, predictions: Values, confidences: FloatArray
+) -> Reference:
+    """Return the reference of these pairs.
+
+    Raises:
+        SpecError: The gate does not fit the models.
+    """
+    reference = build_reference(query, predictions, confidences)
+    _check_task(metric, query)
+    _check_default(query, reference)
+    return reference
 
 
 def _check_task(metric: str, query: TallyQuery) -> None:

@@ -30,19 +30,23 @@ def check(
     file: ProjectOption = PROJECT_FILE,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     report: ReportOption = _REPORT,
+    backtest: Annotated[
+        str, typer.Option(help="labelled table for the backtest", show_default="the step's source")
+    ] = "",
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Validate the data, train on this machine, compare with the champion, and write a report.
 
     The champion is read from the cluster's registry, or else from MLFLOW_REGISTRY_URI or
-    MLFLOW_TRACKING_URI. Nothing is written there.
+    MLFLOW_TRACKING_URI. Nothing is written there. If the model's deployment has a backtest step,
+    the model is also backtested, which is recorded in the ledger.
     """
     from sluice.services.ci.check import check_project
     from sluice.services.ci.report import TEXT_FILE
 
     from sluice_cli.output import print_json, print_text
 
-    result = check_project(file, workspace, target, report)
+    result = check_project(file, workspace, target, report, backtest)
     if output is Output.JSON:
         print_json(result.model_dump(mode="json"))
     else:

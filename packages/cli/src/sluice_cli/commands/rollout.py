@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
+from sluice_cli.commands.rollout_backtest import backtest
 from sluice_cli.commands.rollout_plan import plan
 from sluice_cli.options import (
     Output,
@@ -84,6 +85,7 @@ def init(
 
 
 app.command()(plan)
+app.command()(backtest)
 
 
 @app.command("list")

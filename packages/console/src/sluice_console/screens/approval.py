@@ -7,6 +7,7 @@ from typing import Final, Literal
 
 from fastapi import APIRouter, Response
 from sluice.services.approvals import comparison
+from sluice.services.approvals.backtests import describe_backtests
 from sluice.services.approvals.decisions import (
     check_digests,
     is_recorded,
@@ -46,6 +47,8 @@ def show_approval(
         try_backend("model registry", partial(sheet.load, m)) for m in sheet.list_unattached()
     ]
 
+    backtest = visit.reads.read("ledger", partial(describe_backtests, target, sheet.request))
+
     def find_denial(choice: Choice) -> str:
         return visit.access.find_first_denial(choice.rights, namespace, name)
 
@@ -55,7 +58,10 @@ def show_approval(
         name=name,
         target=target,
         sheet=sheet,
-        problems=list(dict.fromkeys(one for one in results if isinstance(one, Problem))),
+        backtest="" if isinstance(backtest, Problem) else backtest,
+        problems=list(
+            dict.fromkeys(one for one in (*results, backtest) if isinstance(one, Problem))
+        ),
         comparison=comparison,
         name_condition=name_condition,
         find_denial=find_denial,

@@ -745,6 +745,8 @@ class ModelDeploymentStatus(StatusModel):
     """What each gate has proven."""
     backtest: BacktestStatus | None = None
     """The backtest of the latest attempt, if it has one."""
+    backtest_gates: Annotated[str, Field(max_length=262_144)] | None = None
+    """The effective gates as JSON, while the rollout waits for the monitor to run a backtest."""
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
     registry: RegistryStatus | None = None

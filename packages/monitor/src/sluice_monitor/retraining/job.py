@@ -110,6 +110,11 @@ class JobLauncher:
 
     def _read_template(self, task: Task) -> Object:
         namespace, name = namespace_of(task.deployment), task.retraining.cron_job
+        if name is None and task.request.backtest:
+            raise LaunchError(
+                "the backtest step has no cronJob; set one, or run `sluice rollout backtest`",
+                code="MissingCronJob",
+            )
         if name is None:
             raise LaunchError(
                 "spec.retraining.cronJob is missing; set it to the name of a suspended CronJob",

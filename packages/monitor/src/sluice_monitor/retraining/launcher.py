@@ -51,6 +51,8 @@ class Request(StatusModel):
     """The stable model, as `models:/NAME/VERSION`."""
     tags: tuple[tuple[str, str], ...] = ()
     """Tags for the MLflow run and model version."""
+    backtest: str = ""
+    """A ModelDeployment as JSON, whose candidate is backtested instead of the check."""
 
 
 class Report(StatusModel):

@@ -104,7 +104,9 @@ class ProcessLauncher:
         for thread in tuple(self._threads.values()):
             thread.join()
 
-    def _build_command(self, task: Task, folder: Path) -> list[str]:
+    def _find_project(self, task: Task) -> list[str]:
+        if task.retraining.project is None and task.request.backtest:
+            return []
         if task.retraining.project is None:
             raise LaunchError(
                 "spec.retraining.project is missing; set it to the path of the project file",
@@ -116,12 +118,16 @@ class ProcessLauncher:
                 f"{project}: no such file; correct spec.retraining.project",
                 code="ProjectFileNotFound",
             )
+        return [str(project)]
+
+    def _build_command(self, task: Task, folder: Path) -> list[str]:
+        project = self._find_project(task)
         request = f"{REQUEST_VARIABLE}={task.request.model_dump_json()}"
         ledger = f"SLUICE_LEDGER_URL={self._home.ledger_url}"
         # `Process` drops these, but the worker needs the same import path as `sluice train`
         python = (f"{name}={os.environ[name]}" for name in PYTHON_VARIABLES if name in os.environ)
         environment = ("/usr/bin/env", *python, request, ledger, f"TMPDIR={folder / _SCRATCH}")
-        return [*environment, *self._command, "--report", str(folder / _REPORT), str(project)]
+        return [*environment, *self._command, "--report", str(folder / _REPORT), *project]
 
     def _supervise(self, task: Task, command: Sequence[str], folder: Path) -> None:
         """Run a task in its own thread, because a child dies with the thread that started it."""

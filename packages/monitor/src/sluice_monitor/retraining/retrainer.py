@@ -83,7 +83,7 @@ class Retrainer:
         max_runs: int = 1,
     ) -> None:
         self._api = api
-        self._launcher = launcher
+        self.launcher = launcher
         self._namespaces = tuple(namespaces) or ("",)
         self._max_runs = max_runs
         self._checks = InputChecks(launcher, limit=2 * max_runs)
@@ -115,7 +115,7 @@ class Retrainer:
 
     def close(self) -> None:
         """Stop the tasks that cannot outlive this process."""
-        self._launcher.close()
+        self.launcher.close()
 
     def _follow(self, deployment: Object, seen: Observation, run: Run) -> Run:
         """Update the status of a run."""
@@ -144,14 +144,14 @@ class Retrainer:
         )
 
     def _poll(self, run: Run) -> Report | None:
-        return self._launcher.poll(namespace_of(run.body), _name_task(run))
+        return self.launcher.poll(namespace_of(run.body), _name_task(run))
 
     def _launch(self, deployment: Object, seen: Observation, run: Run) -> Run:
         # a monitor that was killed may have admitted the run long ago
         if (wait := policy.find_deployment_wait(seen)) and self._poll(run) is None:
             return update_status(self._api, run, message=wait)
         try:
-            where = self._launcher.start(_build_task(deployment, seen.retraining, run))
+            where = self.launcher.start(_build_task(deployment, seen.retraining, run))
         except LaunchError as error:
             report = Report(state=TrainingState.INTERRUPTED, message=str(error))
             return self._record(run, report, seen.now)
@@ -172,7 +172,7 @@ class Retrainer:
 
     def _prune(self, seen: Observation) -> None:
         for run in policy.list_expired(seen):
-            self._launcher.release(_name_task(run))
+            self.launcher.release(_name_task(run))
             uid = run.body["metadata"]["uid"]
             self._api.delete(TRAINING_RUN, namespace_of(run.body), run.name, uid=uid)
 

@@ -4,7 +4,7 @@ import argparse
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from tempfile import gettempdir
@@ -21,16 +21,26 @@ from sluice_monitor.retraining.launcher import (
     dump_report,
 )
 
+BACKTEST_WORKER = (sys.executable, "-P", "-m", "sluice.services.backtest.worker")
+"""A backtest needs the operator's judge, so another program with the same options runs it."""
 
-def main(arguments: Sequence[str] | None = None) -> int:
+
+def main(
+    arguments: Sequence[str] | None = None,
+    run: Callable[[argparse.Namespace, Request], Report] | None = None,
+) -> int:
     """Execute the request from the environment, and return the exit code."""
     parser = _build_parser()
     options = parser.parse_args(arguments)
     if REQUEST_VARIABLE not in os.environ:
         parser.error("only the monitor can start this program; run `sluice retrain NAME` instead")
     request = Request.model_validate_json(os.environ[REQUEST_VARIABLE])
+    if request.backtest and run is None:
+        os.execv(sys.executable, [*BACKTEST_WORKER, *(arguments or sys.argv[1:])])  # noqa: S606 - our own module
+    if options.project is None and not request.backtest:
+        parser.error("retraining needs a project file")
     try:
-        report = _run(options, request)
+        report = (run or _run)(options, request)
     except KeyboardInterrupt:
         report = Report(state=TrainingState.INTERRUPTED, message="the run was stopped by a signal")
     message = hide_passwords(" ".join(report.message.split()))
@@ -42,7 +52,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("project", type=Path, help="the project file")
+    parser.add_argument("project", type=Path, nargs="?", help="the project file")
+    for field in ("source", "query"):
+        parser.add_argument(
+            f"--allow-{field}",
+            action="append",
+            default=[],
+            help=f"a {field} that the backtest step may use in a cluster",
+        )
     parser.add_argument(
         "--report", type=Path, default=TERMINATION_LOG, help="file to write the result to"
     )

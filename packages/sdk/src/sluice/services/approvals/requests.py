@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
@@ -38,6 +38,7 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.objective import choose_objective
 
 from sluice.services.approvals.attach import fetch_attestations, submit
+from sluice.services.approvals.backtests import describe_backtests
 from sluice.services.approvals.changes import describe_changes, describe_trade_offs
 from sluice.services.approvals.evidence import build_evidence, find_objective
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
@@ -174,7 +175,8 @@ def read_request(
         if attach and submit(target, place.rollouts, subject.model, found):
             _wait_for_assessment(place, body, subject)
             body, subject = read_subject(place, name, stable=stable)
-    return build_request(place, body, subject)
+    request = build_request(place, body, subject)
+    return replace(request, backtest=describe_backtests(target, request))
 
 
 def attach_missing(target: Target, request: ApprovalRequest, workspace: Path) -> None:

@@ -114,6 +114,7 @@ class ApprovalRequest:
         trainers: Who trained or imported the model. None if the operator has not looked that up.
         changes: How the settings differ from those of the stable model, as text by field.
         trade_offs: The findings of gates, if the decision is about accepting them.
+        backtest: The result of the model's latest backtest, if it has one. Lists omit it.
     """
 
     deployment: str
@@ -134,6 +135,7 @@ class ApprovalRequest:
     trainers: tuple[str, ...] | None = field(default=None, repr=False)
     changes: Mapping[str, str] = field(default_factory=dict, repr=False)
     trade_offs: tuple[str, ...] = field(default=(), repr=False)
+    backtest: str = field(default="", repr=False)
 
     @property
     def digest(self) -> str:
@@ -163,6 +165,7 @@ class ApprovalRequest:
                 f"attempt {one.attempt}": "PROVEN HARMFUL. " * one.is_harm + one.summary
                 for one in self.verdicts
             },
+            "backtest": self.backtest,
             "digest": self.digest or "none",
             "policy digest": self.policy_digest,
             "governance": self.policy and f"policy {self.policy}, class {self.risk_class}",

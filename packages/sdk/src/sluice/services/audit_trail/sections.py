@@ -293,7 +293,8 @@ def _describe_changes(given: Material) -> Section:
     others = [
         one
         for one in history.entries
-        if one.kind in {AuditKind.DEPLOYMENT, AuditKind.ACTION, AuditKind.FEATURES}
+        if one.kind
+        in {AuditKind.DEPLOYMENT, AuditKind.ACTION, AuditKind.FEATURES, AuditKind.BACKTEST}
     ]
     traffic = [
         one
@@ -318,7 +319,8 @@ def _tabulate(title: str, entries: Iterable[AuditEntry], words: Wording) -> Tabl
         text = wording.summarize(entry)
         text += (
             f" (by {entry.actor})"
-            if entry.kind in {AuditKind.ACTION, AuditKind.FEATURES} and entry.actor
+            if entry.kind in {AuditKind.ACTION, AuditKind.FEATURES, AuditKind.BACKTEST}
+            and entry.actor
             else ""
         )
         if not rows or rows[-1][1] != text:

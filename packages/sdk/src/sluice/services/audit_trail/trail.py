@@ -39,7 +39,7 @@ Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (
     *(AuditKind.DEPLOYMENT, AuditKind.TRAFFIC, AuditKind.CLEARANCE, AuditKind.APPROVAL),
     *(AuditKind.OVERRIDE, AuditKind.ACTION, AuditKind.VERDICT, AuditKind.TOKEN),
-    AuditKind.FEATURES,
+    *(AuditKind.FEATURES, AuditKind.BACKTEST),
 )
 DECISION_PENDING: Final = "DecisionPending"
 _SINGLE_ORIGINS: Final = 20

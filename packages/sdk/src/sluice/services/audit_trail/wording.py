@@ -225,6 +225,13 @@ def _summarize_features(data: Data, _digest: str) -> str:
     return f"view {data['view']} was filled from {data['source']}{earlier}{unchecked}"
 
 
+def _summarize_backtest(data: Data, _digest: str) -> str:
+    return (
+        f"backtest of {data['candidate']} against {data['stable']}: {data['verdict']} on"
+        f" {data['labels']:,} labels from {data['source']}, submission {data['submission']}"
+    )
+
+
 def _summarize_clearance(data: Data, digest: str) -> str:
     if not (requirements := data.get("requirements")):
         return "no policy applies"
@@ -253,6 +260,7 @@ _SUMMARIES: Final[Mapping[str, Callable[[Data, str], str]]] = {
     AuditKind.APPROVAL: _summarize_decision,
     AuditKind.OVERRIDE: _summarize_decision,
     AuditKind.ACTION: _summarize_action,
+    AuditKind.BACKTEST: _summarize_backtest,
     AuditKind.FEATURES: _summarize_features,
     AuditKind.VERDICT: lambda d, _: (
         f"attempt {d['attempt']}: {d['model']} {d['outcome']}: {d['cause']}"

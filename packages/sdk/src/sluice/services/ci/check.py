@@ -4,6 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
+from sluice_components.errors import AcceptanceError
 from sluice_components.evaluation_report import Comparison
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.git import find_author
@@ -20,12 +21,15 @@ HTML_FILE = "report.html"
 UNKNOWN_AUTHOR = "sluice-ci"
 
 
-def check_project(file: Path, workspace: Path, target: Target, folder: Path) -> CheckReport:
+def check_project(
+    file: Path, workspace: Path, target: Target, folder: Path, table: str = ""
+) -> CheckReport:
     """Validate the data, train and compare. Write the report to `folder`, also after a failure.
 
     Raises:
         ProjectError: The project is invalid.
         PipelineFailedError: A step failed, or the model was refused.
+        AcceptanceError: The backtest, on `table` if there is one, proved harm.
     """
     for name in (DATA_FILE, TEXT_FILE, HTML_FILE):
         (folder / name).unlink(missing_ok=True)
@@ -46,8 +50,13 @@ def check_project(file: Path, workspace: Path, target: Target, folder: Path) -> 
         comparison=compared.describe() if compared else "",
         **{key: data[key] for key in ("digest", "rows", "metrics", "baseline", "warnings")},
     )
+    from sluice.services.ci.backtest import add_backtest  # noqa: PLC0415 - only after the fork
+
+    report = add_backtest(report, file, workspace, target, table)
     write_report(report, folder)
     shutil.copyfile(data["report"], folder / HTML_FILE)
+    if not report.passed:
+        raise AcceptanceError(report.backtest[0], code="BacktestHarm")
     return report
 
 

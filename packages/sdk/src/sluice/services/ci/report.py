@@ -14,7 +14,7 @@ from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.markdown import format_code
 
 DATA_FILE, TEXT_FILE = "report.json", "report.md"
-_MAX_TEXT, _MAX_NAME, _MAX_WARNINGS, _MAX_METRICS = 600, 60, 15, 30
+_MAX_TEXT, _MAX_NAME, _MAX_WARNINGS, _MAX_METRICS, _MAX_BACKTEST = 600, 60, 15, 30, 10
 """These keep a comment below GitHub's limit of 65,536 characters."""
 _NO_REPORT: Final = "The check produced no report. See the log of its job."
 _NO_REGISTRY: Final = (
@@ -49,6 +49,8 @@ class CheckReport(BaseModel):
     comparison: str = ""
     """The result of the comparison. Empty if the project has none."""
     warnings: tuple[str, ...] = ()
+    backtest: tuple[str, ...] = ()
+    """The result of the backtest and what it tested, or why there is none."""
 
 
 def write_report(report: CheckReport, folder: Path) -> None:
@@ -80,8 +82,10 @@ def _list_paragraphs(report: CheckReport) -> Iterator[str]:
         yield f"Cause: {_quote(report.error, 4 * _MAX_TEXT)}"
         if report.champion:
             yield f"Champion: {_quote(report.champion)}"
+        yield from _list_backtest(report)
         return
     yield _format_champion(report)
+    yield from _list_backtest(report)
     if rows := report.rows:
         yield f"Data: {rows.read:,} rows, {rows.kept:,} kept, {rows.quarantined:,} quarantined."
     yield "\n".join(_list_metrics(report))
@@ -100,6 +104,11 @@ def _format_champion(report: CheckReport) -> str:
     if not report.champion:
         return "The registry has no champion yet, so only the acceptance rules apply."
     return f"Compared with the champion {_quote(report.champion)}: {_quote(report.comparison)}"
+
+
+def _list_backtest(report: CheckReport) -> Iterator[str]:
+    if lines := [f"- {_quote(one)}" for one in report.backtest[:_MAX_BACKTEST]]:
+        yield "\n".join(("Backtest with the deployment's gates:", *lines))
 
 
 def _list_metrics(report: CheckReport) -> Iterator[str]:

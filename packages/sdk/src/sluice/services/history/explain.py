@@ -241,10 +241,8 @@ def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator
         if source := record.sources.get(gate.name):
             yield f"    query: {source}"
         yield f"    this poll: {format_counts(window)}"
-        yield f"    total: {explain_gate(state)}"
-        if state.rests_on_backtest:
-            state = state.deciding
-            yield f"    backtest: {explain_gate(state)}"
+        basis, state = "backtest" if state.rests_on_backtest else "total", state.deciding
+        yield f"    {basis}: {explain_gate(state)}"
         if state.evidence.verdict is not Verdict.INCONCLUSIVE:
             alpha = get_overall_test(state.test, state.evidence).alpha_harm
             scope = ", over all segments:" if list_columns(state.evidence) else ""

@@ -41,7 +41,9 @@ def apply_file(
 def apply_documents(wanted: Documents, folder: Path, base: Path) -> list[str]:
     """Apply objects, and return their names. Their relative paths start at `base`."""
     home = open_home(folder)
-    resolved = tuple(_resolve_project(one, base) for one in wanted.deployments)
+    resolved = tuple(
+        _resolve_table(_resolve_project(one, base), base) for one in wanted.deployments
+    )
     names = list(apply_all(home, replace(wanted, deployments=resolved)))
     for one in wanted.deployments:
         if rejection := _find_earlier_rejection(home, one):
@@ -78,6 +80,19 @@ def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
             code="ProjectFileNotFound",
         )
     spec = wanted.spec.model_copy(update={"retraining": retraining})
+    return wanted.model_copy(update={"spec": spec})
+
+
+def _resolve_table(wanted: ModelDeployment, base: Path) -> ModelDeployment:
+    """Make the path of a backtest's source absolute. It need not exist yet."""
+    step = wanted.spec.strategy.backtest
+    if not (step and step.source) or ":" in step.source or step.source.startswith("$"):
+        return wanted
+    source = str((base / Path(step.source).expanduser()).absolute())
+    moved = {"backtest": step.model_copy(update={"source": source})}
+    strategy = wanted.spec.strategy
+    steps = tuple(one.model_copy(update=moved) if one.backtest else one for one in strategy.steps)
+    spec = wanted.spec.model_copy(update={"strategy": strategy.model_copy(update={"steps": steps})})
     return wanted.model_copy(update={"spec": spec})
 
 

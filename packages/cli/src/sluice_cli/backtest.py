@@ -1,0 +1,36 @@
+"""Prints the result of a backtest."""
+
+from typing import Final
+
+from rich.text import Text
+from sluice.services.backtest.result import BacktestResult
+from sluice.services.messages.text import to_one_line
+from sluice.services.messages.wrapping import wrap_text
+
+from sluice_cli.options import Output
+from sluice_cli.output import console, get_width, print_json
+
+EXIT_CODES: Final = {"Safe": 0, "Harm": 2, "TradeOff": 2, "Inconclusive": 3}
+_STYLES: Final = {"Safe": "bold green", "Harm": "bold red"}
+
+
+def show_result(result: BacktestResult, output: Output) -> None:
+    """Print what was tested and each gate. The verdict comes last, so that it stays in view."""
+    if output is Output.JSON:
+        print_json(result.to_dict())
+        return
+    facts = [f"{title}: {text}" for title, text in result.summarize().items()]
+    gates = [
+        f"{one.name}{'' if one.required else ' (guardrail)'}: {one.concern or one.verdict};"
+        f" {one.message}"
+        for one in result.gates
+    ]
+    for lines in filter(None, (facts, result.notes, gates)):
+        _print("\n".join(map(to_one_line, lines)))
+        console.line()
+    _print(to_one_line(f"{result.message}."), _STYLES.get(result.verdict, "bold yellow"))
+    _print(result.effect)
+
+
+def _print(text: str, style: str = "") -> None:
+    console.print(Text(wrap_text(text, get_width()), style), soft_wrap=True)

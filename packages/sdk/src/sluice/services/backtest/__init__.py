@@ -1,0 +1,1 @@
+"""Judges a candidate on past labels, and stores the result for its rollout."""

@@ -1,0 +1,84 @@
+"""`sluice rollout backtest`: runs a backtest on this machine, for local mode or a cluster."""
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from sluice_base.text import Text
+from sluice_components.errors import ComponentError
+from sluice_components.predict.job import ModelChoice
+from sluice_components.predict.model import choose_stable
+from sluice_components.predict.progress import OnRows
+from sluice_components.project.load import load_project
+from sluice_components.registry import newest_version
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import SpecError
+from sluice_core.types import REGISTRY_PREFIX
+from sluice_kube.resources import Object
+
+from sluice.services.audit_log.events import find_actor
+from sluice.services.backtest.result import BacktestResult
+from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
+from sluice.services.defaults import PROJECT_FILE
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.registry import Registry
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.waiting import find_desired
+
+
+def backtest_here(
+    target: Target,
+    name: str,
+    options: BacktestOptions,
+    on_rows: OnRows,
+    *,
+    model: str = "",
+    model_registry: str = "",
+    workspace: Path | None = None,
+) -> BacktestResult:
+    """Backtest a model. See `run_backtest` for its registry and for the errors."""
+    if options.table and options.recorded:
+        raise SpecError(
+            Text("a table cannot be combined with {--recorded}"),
+            hint="omit one of them",
+            code="ConflictingArguments",
+        )
+    installation = choose_installation(target)
+    body = installation.open_rollouts().find(name)
+    spec = installation.open_objects().in_force(Spec.model_validate(body["spec"]), {})
+    stable = choose_stable(body).uri
+    with (
+        installation.open_served_registry(installation.find_workspace(workspace)) as registry,
+        installation.open_ledger("training") as ledger,
+    ):
+        place = Place(
+            body=body, spec=spec, registry=registry.uri, ledger=ledger, actor=find_actor(target)
+        )
+        choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
+        options = replace(options, project=options.project or _find_project(spec, stable))
+        return run_backtest(place, choice, options, on_rows, model_registry)
+
+
+def _find_candidate(body: Object, stable: str, registry: Registry) -> ModelChoice:
+    """Return the model that waits or is being rolled out, or else the newest version."""
+    desired, name = find_desired(body), _get_model_name(stable)
+    is_over = body["status"].get("phase") == "RolledBack"
+    if name and (desired is None or desired.uri == stable or is_over):
+        newest = newest_version(registry.connect(), name)
+        return ModelChoice(uri=f"{REGISTRY_PREFIX}{name}/{newest.version}" if newest else stable)
+    return (
+        ModelChoice(uri=desired.uri, digest=desired.digest) if desired else ModelChoice(uri=stable)
+    )
+
+
+def _find_project(spec: Spec, stable: str) -> Path | None:
+    """Return the file that retraining uses, or the one here if it trains the same model."""
+    with suppress(ComponentError):
+        file = Path((spec.retraining and spec.retraining.project) or PROJECT_FILE)
+        if file.is_file() and load_project(file).registered_name == _get_model_name(stable):
+            return file
+    return None
+
+
+def _get_model_name(uri: str) -> str:
+    return uri.split("/")[1] if uri.startswith(REGISTRY_PREFIX) else ""

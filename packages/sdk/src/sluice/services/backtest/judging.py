@@ -1,0 +1,221 @@
+"""Judges scored rows as the operator will, counts the submission, and stores the sums."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from hashlib import sha256
+from typing import Final
+
+import pandas as pd
+from sluice_base.masking import hide_passwords
+from sluice_components.backtest.scored_rows import ScoredRows
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.v1alpha1 import MirrorStep, Spec, Step, Strategy, StrategyType
+from sluice_core.backtest import BACKTEST, Backtest
+from sluice_core.phase import Phase
+from sluice_core.types import ModelComparison, Revision, Verdict
+from sluice_ledger.audit import AuditEvent, AuditKind
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_operator.judge.pairs.findings import list_pair_figures
+from sluice_operator.judge.pairs.rows import is_present
+from sluice_operator.judge.segments import list_columns
+from sluice_operator.rollout.backtest import (
+    find_required_gates,
+    judge_backtest,
+    list_backtest_gates,
+)
+from sluice_operator.rollout.backtest_findings import TRADE_OFF, describe_gate, summarize_backtest
+from sluice_operator.rollout.builtin_gates import add_builtin_gates
+from sluice_operator.rollout.gate_defaults import fill_gate_defaults
+from sluice_operator.rollout.segment_columns import assign_columns
+from sluice_operator.rollout.status import Status
+
+from sluice.services.backtest.result import BacktestGate, BacktestResult, format_left_out
+from sluice.services.backtest.submissions import (
+    RowSet,
+    Submission,
+    read_submissions,
+    write_submissions,
+)
+from sluice.services.backtest.sums import sum_rows
+
+_EFFECTS: Final = {
+    Verdict.SAFE.value: "Its rollout needs no new labels, but still has its shadow and guardrails.",
+    Verdict.HARM.value: "Its rollout ends with a rollback.",
+    TRADE_OFF: "Its rollout pauses until a user accepts the trade-off.",
+    Verdict.INCONCLUSIVE.value: "This result does not shorten its rollout.",
+}
+_NO_STEP: Final = (
+    "Rollouts ignore this result. To use it, add the step `- backtest: {}` before a mirror step in"
+    " spec.strategy.steps."
+)
+_SHADOW: Final = Step(mirror=MirrorStep(percent=100))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Trial:
+    """A rollout at its start, with the gates that the operator would use."""
+
+    spec: Spec
+    status: Status
+    stable: Revision
+    candidate: Revision
+    """Both have the digest of their package."""
+    now: datetime
+
+    def complete(self, comparison: ModelComparison) -> "Trial":
+        """Add the built-in gates of a shadow, and choose the segment columns."""
+        own, running = self.spec.strategy, self.status.candidate
+        strategy = Strategy(type=StrategyType.SHADOW, steps=(_SHADOW, *own.plan))
+        spec = self.spec if own.backtest else self.spec.model_copy(update={"strategy": strategy})
+        metrics, objective = {*TALLY_METRICS}, comparison.objective
+        spec = add_builtin_gates(
+            spec, comparison.task, metrics, has_views=comparison.has_views, objective=objective
+        )
+        spec = fill_gate_defaults(spec, metrics)
+        status = replace(
+            self.status,
+            phase=Phase.PREPARING,
+            candidate=self.candidate,
+            gates={},
+            objective=objective,
+            accepted=self.status.accepted if running and running.uri == self.candidate.uri else (),
+        )
+        return replace(self, spec=spec, status=assign_columns(spec, status, comparison, self.now))
+
+    @property
+    def maturity(self) -> timedelta:
+        """The age from which all gates count a row."""
+        declared = (one.labels.maturity for one in list_backtest_gates(self.spec) if one.labels)
+        return max(declared, default=timedelta(0))
+
+    @property
+    def segments(self) -> tuple[str, ...]:
+        """The columns by which any gate is judged."""
+        states = self.status.gates.values()
+        return tuple(sorted({name for one in states for name in list_columns(one.evidence)}))
+
+
+def count_labels(rows: ScoredRows) -> int:
+    """Return the number of rows with a label."""
+    return int(is_present(rows.labels).sum())
+
+
+def build_backtest(trial: Trial, rows: ScoredRows) -> Backtest:
+    """Return what the operator needs to judge the rows as a first submission."""
+    labels, anchor, left_out = (
+        count_labels(rows),
+        trial.status.anchor,
+        format_left_out(rows.left_out),
+    )
+    empty = "no labelled row is left to test" + (f" ({left_out})" if left_out else "")
+    return Backtest(
+        at=trial.now,
+        source=rows.source,
+        stable=trial.stable.digest,
+        anchor=anchor.name if anchor else "",
+        anchor_problem=rows.anchor_problem,
+        rows=len(rows.labels),
+        labels=labels,
+        maturity=trial.maturity.total_seconds(),
+        notes=(*([f"Rows left out: {left_out}."] if left_out else []), *rows.notes),
+        against_safe=rows.against_safe if labels else (empty,),
+        against_harm=rows.against_harm,
+        sums=tuple(sum_rows(trial.spec, trial.status, rows)) if labels else (),
+    )
+
+
+def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> BacktestResult:
+    """Judge the rows. A result is returned and stored only after it is counted and logged.
+
+    Raises:
+        LedgerError: The ledger cannot be written.
+        SpecError: A gate does not fit the models.
+    """
+    backtest, name = build_backtest(trial, rows), trial.status.deployment
+    if not backtest.labels:
+        return replace(_judge(trial, rows, backtest), submission=0)
+    known = RowSet(rows)
+    new = Submission(
+        id=_identify(trial, rows),
+        at=trial.now,
+        model=hide_passwords(trial.candidate.uri),
+        candidate=trial.candidate.digest,
+        stable=trial.stable.digest,
+        sketches=known.sketches,
+        period=known.period,
+    )
+    while True:
+        earlier, version = read_submissions(ledger, name)
+        backtest = replace(backtest, submission=known.find_number(new, earlier))
+        result = _judge(trial, rows, backtest)
+        new.number, new.verdict = result.submission, result.verdict
+        new.summary = " ".join((f"{result.message}.", f"Source: {rows.source}.", *backtest.notes))
+        others = (one for one in earlier if one.id != new.id)
+        if write_submissions(ledger, name, [*others, new], version):
+            break
+    ledger.append_audit([_build_event(trial, result, actor)])
+    key = DocumentKey(kind=DocumentKind.BACKTEST, deployment=name, name=result.digest)
+    ledger.put_document(key, BACKTEST.dump_json(backtest).decode())
+    return result
+
+
+def _identify(trial: Trial, rows: ScoredRows) -> str:
+    """Return a digest of the models and the labelled rows, in any order."""
+    labelled = pd.util.hash_array(rows.candidate.hashes ^ pd.util.hash_array(rows.labels))
+    return sha256(
+        f"{trial.stable.digest}{trial.candidate.digest}{labelled.sum()}".encode()
+    ).hexdigest()
+
+
+def _build_event(trial: Trial, result: BacktestResult, actor: str) -> AuditEvent:
+    kept = ("verdict", "candidate", "stable", "anchor", "source", "labels", "submission", "notes")
+    return AuditEvent(
+        id=f"{trial.status.deployment}/{result.digest}/{trial.now.isoformat()}",
+        time=trial.now,
+        kind=AuditKind.BACKTEST,
+        actor=actor,
+        deployment=trial.status.deployment,
+        digest=result.digest,
+        data={key: getattr(result, key) for key in kept},
+    )
+
+
+def _judge(trial: Trial, rows: ScoredRows, backtest: Backtest) -> BacktestResult:
+    status = judge_backtest(trial.spec, trial.status, backtest)
+    found = summarize_backtest(trial.spec, status)
+    assert found is not None
+    return BacktestResult(
+        verdict=found.verdict,
+        message=str(found.message),
+        effect=_EFFECTS[found.verdict] if trial.spec.strategy.backtest else _NO_STEP,
+        candidate=hide_passwords(trial.candidate.uri),
+        digest=trial.candidate.digest,
+        stable=hide_passwords(trial.stable.uri),
+        anchor=hide_passwords(status.anchor.uri) if status.anchor else "",
+        source=rows.source,
+        rows=backtest.rows,
+        labels=backtest.labels,
+        left_out=dict(rows.left_out),
+        submission=backtest.submission,
+        gates=tuple(_list_gates(trial.spec, status)) if backtest.labels else (),
+        notes=rows.notes,
+    )
+
+
+def _list_gates(spec: Spec, status: Status) -> Iterator[BacktestGate]:
+    for gate in list_backtest_gates(spec):
+        found = status.gates[gate.name].backtest
+        assert found is not None
+        figures = list_pair_figures(found.test, found.evidence)
+        yield BacktestGate(
+            name=gate.name,
+            metric=gate.metric.value,
+            verdict=found.evidence.verdict.value,
+            concern=found.concern.value if found.concern else "",
+            required=gate in find_required_gates(spec),
+            stable={one.name: float(one.stable) for one in figures},
+            candidate={one.name: float(one.candidate) for one in figures},
+            message=describe_gate(found),
+        )
