@@ -87,7 +87,7 @@ def _build_task(body: Object) -> Task:
     shown = {
         "metadata": {"name": name, "namespace": namespace_of(body)},
         "spec": plain,
-        "status": kept | {"history": status.get("history", [])[-1:]},
+        "status": kept | {"history": [one | {"cause": ""} for one in status.get("history", ())]},
     }
     identity = f"{body['metadata']['uid']}/{status['attempt']}"
     return Task(

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from sluice_base.text import Text
 from sluice_components.errors import ComponentError
+from sluice_components.ingest.source_file import join_address
 from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows
@@ -56,6 +57,8 @@ def backtest_here(
         )
         choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
         options = replace(options, project=options.project or _find_project(spec, stable))
+        if options.table and (options.base or options.project not in {None, PROJECT_FILE}):
+            options = replace(options, table=join_address(str(Path.cwd()), options.table))
         return run_backtest(place, choice, options, on_rows, model_registry)
 
 

@@ -22,7 +22,7 @@ from sluice_components.predict.progress import OnRows
 from sluice_components.project.load import load_project
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
-from sluice_core.types import ModelComparison, Revision
+from sluice_core.types import REGISTRY_PREFIX, ModelComparison, Revision
 from sluice_kube.resources import Object
 from sluice_ledger.interface import Ledger
 from sluice_operator.controller.restore import parse_status
@@ -104,6 +104,8 @@ def run_backtest(
             time=options.time or None,
             assume_unseen=options.assume_unseen,
             base=options.base or str(options.project.parent if options.project else ""),
+            existed_at=_find_first_uses(trial, anchor),
+            erasures=place.ledger.read_erasures(),
             on_rows=lambda count: on_rows("scoring", count, None),
         )
         rows = _score_largest(list(_list_sources(job, options, place, trial.status.deployment)))
@@ -161,6 +163,18 @@ def _open_anchor(
         return stack.enter_context(open_model(choice, registry))[1], ""
     except (ComponentError, PackageError) as error:
         return None, str(error)
+
+
+def _find_first_uses(trial: Trial, anchor: ModelPackage | None) -> dict[str, datetime]:
+    """Return by digest when each model had been rolled out. A folder's content can change."""
+    digests = {one.uri: one.digest for one in (trial.stable, trial.candidate)}
+    digests |= {trial.status.anchor.uri: anchor.digest} if anchor and trial.status.anchor else {}
+    return {
+        one.revision.digest or digests[one.revision.uri]: one.ended_at
+        for one in reversed(trial.status.history)
+        if one.revision.uri in digests
+        and (one.revision.digest or one.revision.uri.startswith(REGISTRY_PREFIX))
+    }
 
 
 def _apply_step(options: BacktestOptions, spec: Spec) -> BacktestOptions:
