@@ -200,17 +200,19 @@ def update_backtest(spec: Spec, status: Status, backtest: Backtest | None) -> St
         return status
     is_wanted = accepts_backtest(spec, status)
     gates = {
-        name: replace(state, backtest=_check_live(state) if is_wanted else None)
+        name: replace(state, backtest=_check_live(status, state) if is_wanted else None)
         for name, state in status.gates.items()
     }
     return replace(status, gates=gates)
 
 
-def _check_live(state: GateState) -> GateBacktest | None:
+def _check_live(status: Status, state: GateState) -> GateBacktest | None:
     """Keep a match until live pairs contradict it, so that the last few pairs cannot undo it."""
     past = state.backtest
     if past is None or not past.is_safe:
         return past
+    if past.terms != _list_terms(status, state):  # the ledger is unavailable
+        return None
     found = (
         None if is_dominated(state) else check_live_pairs(past.test, past.evidence, state.evidence)
     )

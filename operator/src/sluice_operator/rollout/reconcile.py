@@ -36,6 +36,7 @@ from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.rules.clearance import find_permitted_traffic
+from sluice_operator.rollout.segment_columns import assign_columns
 from sluice_operator.rollout.shared_outage import MAX_OUTAGES
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
@@ -154,7 +155,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         else None,
         preview=clients.observe_preview(before.deployment) if before.preview else None,
         sign_off=desired.sign_off,
-        backtest=_read_backtest(spec, before, clients) if objective else None,
+        backtest=_read_backtest(spec, before, comparison, clients) if objective else None,
         max_outages=MAX_OUTAGES if before.on_trial else 0,
     )
     decision = apply_rules(spec, before, seen)
@@ -173,10 +174,15 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     return result
 
 
-def _read_backtest(spec: Spec, status: Status, clients: Clients) -> Backtest | None:
+def _read_backtest(
+    spec: Spec, status: Status, comparison: ModelComparison | None, clients: Clients
+) -> Backtest | None:
     """Return a backtest only while it is new to a gate, which keeps the record small."""
     found = clients.read_backtest(status) if accepts_backtest(spec, status) else None
-    return None if found is None or is_judged(spec, status, found) else found
+    if found is None:
+        return None
+    status = assign_columns(spec, status, comparison, found.at)
+    return None if is_judged(spec, status, found) else found
 
 
 def _has_never_started(status: Status) -> bool:

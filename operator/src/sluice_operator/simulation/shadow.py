@@ -63,7 +63,7 @@ class ShadowRollout:
 
     def advance(self, seconds: int) -> None:
         """Let time pass, and then reconcile until nothing changes."""
-        if self._log and not self.status.mirror:
+        if self._log and seconds and not self.status.mirror:
             self._log.stop(self.seconds)
         self.seconds += seconds
         self._world.now += timedelta(seconds=seconds)
