@@ -2716,6 +2716,11 @@ spec:
                       type: string
                       maxLength: 4096
                     maxItems: 12
+              backtestGates:
+                description: The effective gates as JSON, while the rollout waits for the monitor to run
+                  a backtest.
+                type: string
+                maxLength: 262144
               history:
                 description: Finished attempts, newest last.
                 type: array

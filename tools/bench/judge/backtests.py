@@ -50,24 +50,24 @@ def measure_single(given: Options) -> Iterator[Claim]:
         yield Claim(claim=text, holds=least <= share <= most)
 
 
-def measure_tuned(given: Options) -> Iterator[Claim]:
+def tune(rng: np.random.Generator) -> bool:
     """Each setting governs a tenth of the rows, has no true effect, and is kept if it scores."""
-    rng, passed = given.rng(2), 0
-    for _ in range(given.runs):
-        truth, is_hard = rng.random(ROWS) < 0.5, rng.random(ROWS) < 0.1
-        stable, best = is_hard & (rng.random((2, ROWS)) < [[0.5], [0.5 + 10 * MARGIN]])
-        with open_rollout() as rollout:
-            for setting in range(SETTINGS):
-                fresh = is_hard & (rng.random(ROWS) < 0.5 + 10 * MARGIN)
-                wrong = np.where(np.arange(ROWS) % SETTINGS == setting, fresh, best)
-                rows = support.build_rows(
-                    *map(support.to_classes, (truth, truth ^ stable, truth ^ wrong))
-                )
-                if rollout.submit(rows, f"model-{setting}").verdict == "Safe":
-                    passed += 1
-                    break
-                best = min(best, wrong, key=np.count_nonzero)
-    share = passed / given.runs
+    truth, is_hard = rng.random(ROWS) < 0.5, rng.random(ROWS) < 0.1
+    stable, best = is_hard & (rng.random((2, ROWS)) < [[0.5], [0.5 + 10 * MARGIN]])
+    with open_rollout() as rollout:
+        for setting in range(SETTINGS):
+            fresh = is_hard & (rng.random(ROWS) < 0.5 + 10 * MARGIN)
+            wrong = np.where(np.arange(ROWS) % SETTINGS == setting, fresh, best)
+            classes = map(support.to_classes, (truth, truth ^ stable, truth ^ wrong))
+            if rollout.submit(support.build_rows(*classes), f"m{setting}").verdict == "Safe":
+                return True
+            best = min(best, wrong, key=np.count_nonzero)
+    return False
+
+
+def measure_tuned(given: Options) -> Iterator[Claim]:
+    """Count how often any of ten submissions on the same rows passes."""
+    share = sum(tune(given.rng(2, run)) for run in range(given.runs)) / given.runs
     yield Claim(claim=f"ten tuned submissions at the margin: {share:.1%} pass", holds=share <= 0.02)
 
 
