@@ -81,6 +81,8 @@ class TrainingRows(BaseModel):
     """The usual seconds between distinct times. A row dated the 1st may stand for a whole month."""
     repeats: float | None = None
     """The share of the training rows whose inputs equal those of another one."""
+    timed_repeats: float | None = None
+    """The share whose time is equal too."""
     indexes: dict[str, HashIndex] = Field(default_factory=dict)
     untraced: int = 0
     """Rows from the ledger, which neither a time, a reserve nor a hash identifies."""
@@ -107,10 +109,12 @@ def dump_training_rows(project: Project, rows: pd.DataFrame) -> dict[str, bytes]
     is_traced = indexes and repeats <= MAX_REPEATS and not (report and report.lacking)
     is_resampled = project.refit and sample and sample.is_partial
     last_time, time_step = _measure_times(project, sourced)
+    timed = HashIndex(columns=(*project.features.names, project.time or ""))
     record = TrainingRows(
         last_time=last_time,
         time_step=time_step,
-        repeats=repeats,
+        repeats=_measure_repeats(HashIndex(columns=project.features.names), hasher),
+        timed_repeats=_measure_repeats(timed, hasher) if project.time in hasher.columns else None,
         indexes=indexes,
         untraced=0 if is_traced else len(rows) - len(sourced),
         is_tuned_elsewhere=bool(is_resampled and (project.tune or project.features.select)),

@@ -18,6 +18,8 @@ from sluice_components.training_rows import MAX_REPEATS
 
 _MAX_INVALID_LABELS: Final = 0.01
 _MAX_ANCHOR_REJECTIONS: Final = 0.05
+_MIN_MULTIPLES: Final = 12
+"""So many counts have a common divisor by chance in about 1 of 4,000 tables."""
 _USE_NEW_ROWS: Final = "Use newer rows, or set `reserve` in the project file and train again."
 _VOUCH: Final = "If it has not seen these rows, pass --assume-unseen."
 
@@ -178,8 +180,11 @@ class RowSelection:
             for name in ("owner", "entity")
         )
         groups = np.zeros_like(inputs)
-        if any(map(_has_many_inputs, models)):
+        timed = [one.matcher.record.timed_repeats for one in models if not self.is_traffic]
+        if any(map(_has_many_inputs, models)) or _is_multiplied(inputs):
             groups = inputs
+        elif self.times is not None and any(x is not None and x <= MAX_REPEATS for x in timed):
+            groups = mix_hashes(inputs, self.times[self.kept].view(np.uint64))
         elif entity is not None:
             groups = np.where(entity > 0, mix_hashes(inputs, entity), groups)
         elif owner is None and find_repeated(inputs).any():
@@ -190,6 +195,12 @@ class RowSelection:
         for keys in (one for one in (self.users[self.kept], owner) if one is not None):
             groups = np.where((keys > 0) & find_repeated(keys), keys, groups)
         return np.where(find_repeated(groups), groups, np.uint64(0))
+
+
+def _is_multiplied(inputs: Hashes) -> bool:
+    """Return whether the table consists of several copies of the same rows."""
+    counts = np.unique(inputs, return_counts=True)[1]
+    return len(counts) >= _MIN_MULTIPLES and bool(np.gcd.reduce(counts) > 1)
 
 
 def _has_many_inputs(model: ModelRows) -> bool:

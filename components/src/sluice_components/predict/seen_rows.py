@@ -121,7 +121,7 @@ class TrainingMatcher:
         undecided = self._apply_time(
             seen,
             past,
-            is_exact=is_own_source or self.has_distinct_inputs,
+            is_exact=is_own_source,
             is_traffic=live is not None,
         )
         if undecided.any() and (is_own_source or not is_vouched):
@@ -149,20 +149,24 @@ class TrainingMatcher:
             return rows
         moment = datetime.fromtimestamp(0, UTC) + timedelta(seconds=last)
         seen.notes.append(f"learned from rows up to {moment:%Y-%m-%d %H:%M:%S} UTC")
-        if not is_exact and (is_traffic or (times <= last).any()):
-            # Months differ in length by a tenth. A request can arrive at any time in its period.
-            step = self.record.time_step
-            margin = _ZONE_SECONDS + step if is_traffic else max(_ZONE_SECONDS, 0.9 * step)
-            if (rows & (times > last) & (times <= last + margin)).any():
-                seen.notes.append(
-                    f"may also have seen the next {margin / 3600:,.0f} hours, because these times"
-                    " may have another zone or precision"
-                )
-            last += margin
-        earlier: Mask = rows & ~(times > last)
+        margin, step = 0.0, self.record.time_step
+        if is_traffic:  # a request can arrive at any time in the period that its date stands for
+            margin = _ZONE_SECONDS + step
+        elif not is_exact and (times <= last).any():
+            margin = max(_ZONE_SECONDS, 0.9 * step)  # months differ in length by a tenth
+        earlier: Mask = rows & ~(times > last + margin)
+        near: Mask = earlier & (times > last)
         is_temporal = isinstance(project.split, TemporalSplit)
         if project.reserve_key or (self.has_distinct_inputs and not is_temporal):
             return earlier
+        if self.has_distinct_inputs:
+            seen.mask |= earlier & ~near
+            return near
+        if near.any():
+            seen.notes.append(
+                f"may also have seen the next {margin / 3600:,.0f} hours, because these times may"
+                " have another zone or precision"
+            )
         seen.mask |= earlier
         return np.zeros_like(rows)
 
@@ -231,7 +235,7 @@ class TrainingMatcher:
         else:
             seen.unknown.append(
                 f"{share}, which is also normal for new rows with so few distinct inputs"
-                + self._name_lacking()
+                + (self._name_lacking() or " (an ID column in `entity` would identify them)")
             )
 
     def _find_similar(self, seen: SeenRows, rows: Mask) -> None:
@@ -245,6 +249,12 @@ class TrainingMatcher:
                     f" ({chance:.0%} is normal), so these may be rounded or edited training rows"
                 )
                 return
+            if name == SIMILAR[0] and chance <= MAX_REPEATS and _exceeds(found, chance):
+                seen.mask |= rows & similar
+                seen.notes.append(
+                    f"has seen near copies of {found.sum():,} rows, which are left out"
+                )
+                rows = rows & ~similar
 
     def _apply_older_hashes(
         self, seen: SeenRows, among: Mask, undecided: Mask, *, is_own_source: bool

@@ -232,6 +232,15 @@ def test_few_distinct_inputs_do_not_empty_the_table(tmp_path):
 
 
 @pytest.mark.slow
+def test_copies_are_grouped_even_with_few_distinct_inputs(tmp_path):
+    model = train(tmp_path, features={"numeric": ["shop"]}, **TIMED)
+    assert np.count_nonzero(score(model, pd.concat([NEW, NEW[:3]])).groups) == 6
+    untimed = NEW[3:].drop(columns="at")
+    assert score(model, untimed).groups is None
+    assert score(model, pd.concat([untimed] * 3)).groups.all()
+
+
+@pytest.mark.slow
 def test_a_reserve_must_not_hide_common_inputs_from_training(tmp_path):
     with pytest.raises(ComponentError, match=r"reserve\.by"):
         train(tmp_path, OLD[["plan", "y"]].assign(a=1.0), **FEW, **RESERVE)
