@@ -9,7 +9,9 @@ from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.label import describe_mismatch
-from sluice_operator.judge.pairs.findings import describe_label_problem
+from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.findings import describe_label_problem, list_pair_figures
+from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps, find_harmed_segment
 from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import Message
@@ -18,6 +20,7 @@ from sluice_operator.rollout.backtest import (
     list_backtest_gates,
     list_objections,
 )
+from sluice_operator.rollout.concerns import FINDINGS
 from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.status import GateBacktest, Status
 
@@ -59,24 +62,40 @@ def summarize_backtest(spec: Spec, status: Status) -> BacktestFinding | None:
     }
     for verdict, names in deciding.items():
         if names:
-            one = found[names[0]]
-            gate = "" if one.obstacle and not one.concern else f"gate {names[0]}: "
-            return BacktestFinding(facts, verdict, gate + (one.obstacle or describe_gate(one)))
+            return BacktestFinding(facts, verdict, _give_reason(names[0], found[names[0]]))
     return BacktestFinding(facts, Verdict.INCONCLUSIVE.value, "no enforced gate uses labels")
 
 
-def describe_gate(found: GateBacktest) -> str:
+def _give_reason(name: str, found: GateBacktest) -> str:
+    if found.obstacle and found.concern in {None, Concern.NO_ANCHOR, Concern.CUMULATIVE_LOSS}:
+        return found.obstacle
+    styles = {True: ".1%", False: ".4g"}
+    figures = ", ".join(
+        f"{one.name} {one.candidate:{styles[one.is_share]}} vs {one.stable:{styles[one.is_share]}}"
+        for one in list_pair_figures(found.test, found.evidence)[:2]
+    )
+    finding = f"{FINDINGS[found.concern]}, with" if found.concern else "measured"
+    text = (
+        f"gate {name} {finding} {figures} for stable"
+        if figures
+        else f"gate {name} has no usable labels"
+    )
+    return describe_gate(found, text)
+
+
+def describe_gate(found: GateBacktest, figures: str = "") -> str:
     """Give one gate's figures, and what it lacks for a verdict."""
     test, evidence = found.test, found.evidence
     if evidence.paired is None:
         return "not judged"
-    figures = summarize(test, evidence)
+    figures = figures or summarize(test, evidence)
     if evidence.verdict is Verdict.HARM:
         segment = find_harmed_segment(test, evidence)
         return f"{figures}; most clearly worse for {segment.name}" if segment else figures
     need = ""
     if evidence.verdict is Verdict.INCONCLUSIVE and not (found.obstacle or found.concern):
         least = f"at least {test.min_samples:,}" if evidence.samples < test.min_samples else "more"
+        unit = "positives" if MEASURES[test.kind].only_positives else "labels"
         need = describe_mismatch(test, evidence) or describe_label_problem(test, evidence)
-        need = need or f"a verdict needs {least}"
+        need = need or f"a verdict needs {least} {unit}"
     return "; ".join(filter(None, (figures, need, describe_gaps(test, evidence))))

@@ -19,7 +19,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.status import GateState, Status
 
-_FINDINGS = {
+FINDINGS = {
     Concern.HARM: "proved that the candidate is worse by its metric",
     Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
     Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
@@ -104,7 +104,7 @@ def accept_concerns(status: Status, concerns: Concerns) -> Status:
 def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Message:
     """Describe each concern with the figures of both models."""
     text = "; ".join(
-        f"gate {name} {_FINDINGS[concern]} ({_format_figures(states[name], concern)})"
+        f"gate {name} {FINDINGS[concern]} ({_format_figures(states[name], concern)})"
         for name, concern in concerns.items()
     )
     return Message("Concerns", text, gates=tuple(concerns), concerns=tuple(concerns.values()))

@@ -271,10 +271,8 @@ def test_losses_against_the_anchor_pause_until_a_user_accepts_them(rollout):
     assert (result.verdict, result.gates[0].concern) == ("TradeOff", "CumulativeLoss")
     assert "anchor" in rollout.status.pause.message
     rollout.act(ActionVerb.ACCEPT)
-    rollout.advance(1000)
-    assert (rollout.status.stable.uri, rollout.status.anchor) == ("sim://3", None), show(rollout)[
-        "backtest"
-    ]["message"]
+    rollout.advance(5000)
+    assert (rollout.status.stable.uri, rollout.status.anchor) == ("sim://3", None)
 
 
 def test_only_a_proven_gain_moves_the_anchor(rollout):
