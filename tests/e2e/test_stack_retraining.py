@@ -12,11 +12,13 @@ from support.eventually import eventually
 from support.stack.flights import (
     MINUTES,
     MODEL,
+    PAST,
     SECONDS,
     TRAINING_ROWS,
     FlightPlan,
     deploy,
     list_alerts,
+    read_flights,
     start_webhook,
     write_source,
 )
@@ -183,3 +185,31 @@ def test_a_batch_is_predicted_in_a_pod_and_monitored(stack, trainer, deployment)
     assert len(answers.splitlines()) == 1 + TRAINING_ROWS
     least = before + TRAINING_ROWS
     eventually(lambda: await_status("modelmonitors", 1)["rows"] >= least, within=60, every=1.0)
+
+
+def test_a_backtest_in_a_job_stops_the_worse_model_without_traffic(stack, trainer, deployment):
+    past = read_flights(SECONDS)[TRAINING_ROWS:].to_csv(index=False)
+    with trainer.store() as store:
+        store.put_object(Bucket=BUCKET, Key="past.csv", Body=past.encode())
+    step = {"op": "add", "path": "/spec/strategy/steps/0", "value": {"backtest": {"source": PAST}}}
+    kubectl(
+        "patch", "modeldeployment", MODEL, "-n", NAMESPACE, "--type=json", "-p", json.dumps([step])
+    )
+
+    def run(verb: str, *words: str) -> str:
+        done = stack.sluice("rollout", verb, MODEL, *words, "-n", NAMESPACE)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    with stack.timed("backtest in a Job"):
+        run("retry")
+        found = eventually(
+            lambda: stack.get("modeldeployment", MODEL)["status"].get("backtest"),
+            within=240,
+            every=1.0,
+        )
+        assert found["verdict"] == "Harm", found
+        deployment.await_phase("RolledBack", WORSE)
+    again = json.loads(run("backtest", "-o", "json"))
+    assert (again["verdict"], again["labels"], again["submission"]) == ("Harm", found["labels"], 1)
+    assert "all match" in run("replay")

@@ -22,6 +22,7 @@ INPUTS = {"dep_delay": "FP64", "distance": "FP64", "hour": "FP64", "origin": "BY
 MINUTES, SECONDS = 1, 60
 """Units in which the delay of a departure may be stated."""
 TRAINING_ROWS = 8000
+PAST = f"s3://{BUCKET}/past.csv"
 
 
 @cache
@@ -66,10 +67,13 @@ def write_source(trainer: Trainer, unit: int, clock_error: int = 0) -> None:
 def deploy(stack: Stack) -> None:
     """The project, its CronJob, the ModelDeployment, and a Job for the first model."""
     pipeline = {"name": "sluice-pipeline"}
+    token = {"name": "sluice-ledger", "key": "training-token"}
+    worker = ["python", "-m", "sluice_monitor.retraining.worker", "/project/sluice.yaml"]
     pod = _build_pod(
-        command=["python", "-m", "sluice_monitor.retraining.worker", "/project/sluice.yaml"],
+        command=[*worker, "--allow-source", PAST],
         resources={"requests": {"cpu": "500m"}},
         envFrom=[{"configMapRef": pipeline}, {"secretRef": pipeline}],
+        env=[{"name": "SLUICE_LEDGER_TOKEN", "valueFrom": {"secretKeyRef": token}}],
         volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in ("project", "tmp")],
     )
     pod["volumes"] = [

@@ -1,0 +1,131 @@
+"""Backtests with real models, servers, monitor and ledger. The tests run in this order."""
+
+import json
+from types import SimpleNamespace
+
+import numpy as np
+import pandas as pd
+import pytest
+import sluice
+from sklearn.metrics import accuracy_score
+from sluice.services.approvals.backtests import describe_backtests
+from sluice.services.approvals.sheet import Sheet
+from sluice.services.ci.backtest import add_backtest
+from sluice.services.ci.report import CheckReport, format_report
+from sluice.services.installation.target import Target
+from sluice_cli.main import app
+from support.eventually import eventually
+from typer.testing import CliRunner
+
+PROJECT = """
+name: risk
+source: {path: rows.csv}
+schema: [{name: a, type: float}, {name: b, type: float}, {name: y, type: string}]
+target: {column: y}
+features: {numeric: [a, b]}
+split: {method: stratified, holdout: 0.2}
+estimator: {class: sklearn.linear_model.LogisticRegression}
+refit: true
+"""
+
+
+def draw(seed, cause="a"):
+    rng = np.random.default_rng(seed)
+    rows = pd.DataFrame(rng.normal(size=(3000, 2)), columns=["a", "b"])
+    return rows.assign(y=np.where(rows[cause] + rng.normal(0, 0.7, 3000) > 0, "bad", "good"))
+
+
+def build_policy(**step):
+    steps = [{"backtest": step}, {"mirror": {"percent": 100}}, {"analysis": {"gates": ["quality"]}}]
+    gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "minSamples": 2000}
+    return {
+        "strategy": {"type": "Shadow", "steps": steps},
+        "gates": [gate | {"tolerance": "0.01"}],
+        "rollback": {"bake": "0s"},
+        "recording": {},
+    }
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("backtest")
+    client = sluice.Client(home=folder / ".sluice", workspace=folder / "build")
+    (folder / "sluice.yaml").write_text(PROJECT)
+    models = []
+    for seed, cause in enumerate("aab"):
+        draw(seed, cause).to_csv(folder / "rows.csv", index=False)
+        models.append(client.train(project=folder / "sluice.yaml").model)
+    draw(3).to_csv(folder / "past.csv", index=False)
+    try:
+        client.deploy(models[0], policy=build_policy()).wait()
+        yield SimpleNamespace(
+            client=client,
+            folder=folder,
+            target=Target(home=folder / ".sluice"),
+            equal=models[1],
+            worse=models[2],
+        )
+    finally:
+        client.down()
+
+
+def test_training_rows_are_left_out_and_the_figures_are_right(site):
+    mixed = pd.concat([draw(0), draw(1), draw(3)], ignore_index=True).sample(frac=1, random_state=0)
+    result = site.client.backtest("risk", mixed, model=site.worse)
+    predicted = sluice.load_model(site.worse).predict(
+        (new := mixed[mixed.index >= 3000])[["a", "b"]]
+    )
+    assert (result.verdict, result.labels) == ("Harm", pytest.approx(6000, abs=20))
+    accuracy = accuracy_score(new["y"], predicted["prediction"])
+    assert result.gates[0].candidate == {"accuracy": pytest.approx(accuracy, abs=0.002)}
+    assert site.client.backtest("risk", draw(1), model=site.equal).submission == 0
+
+
+def test_the_command_tests_the_newest_version_and_has_an_exit_code(site):
+    words = ["rollout", "backtest", "risk", str(site.folder / "past.csv"), "--exit-code"]
+    words += ["--home", str(site.target.home)]
+    text, data = (CliRunner().invoke(app, [*words, "-o", one]) for one in ("text", "json"))
+    assert (text.exit_code, json.loads(data.stdout)["candidate"]) == (2, site.worse.uri)
+    assert "submission: 2" in text.stdout
+
+
+def test_harm_fails_the_check_of_a_pull_request(site):
+    file, table = site.folder / "sluice.yaml", str(site.folder / "past.csv")
+    report = add_backtest(CheckReport(passed=True), file, site.folder / "build", site.target, table)
+    assert not report.passed
+    assert "labels proved harm" in format_report(report)
+
+
+def test_an_earlier_result_stops_the_rollout_and_reaches_the_approver(site):
+    with pytest.raises(sluice.errors.RolloutError, match="backtest"):
+        site.client.deploy(site.worse).wait()
+    evidence = describe_backtests(site.target, Sheet(site.target, "risk", stable=False).request)
+    assert "proved harm" in evidence
+    assert evidence.endswith("1 earlier backtest: Harm.")
+
+
+def test_a_backtest_that_cannot_run_reports_its_cause(site):
+    policy = build_policy(source=str(site.folder / "missing.csv"), onInconclusive="Rollback")
+    with pytest.raises(sluice.errors.RolloutError, match=r"missing\.csv"):
+        site.client.deploy(site.equal, policy=policy).wait()
+
+
+def test_the_monitor_backtests_on_recorded_traffic_and_no_new_label_is_needed(site):
+    client, rows = site.client, draw(4)
+    scored = client.predict_batch("risk", rows[["a", "b"]]).predictions
+    client.label(scored["request_id"], rows["y"])
+    body = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
+    model = {"uri": site.equal.uri}
+    (rollout,) = client.apply(
+        body | {"metadata": {"name": "risk"}, "spec": build_policy() | {"model": model}}
+    )
+    eventually(lambda: rollout.status().phase == "Shadowing", within=120)
+
+    def is_promoted():
+        client.predict("risk", draw(5)[["a", "b"]][:500])
+        return rollout.status().phase == "Healthy"
+
+    eventually(is_promoted, within=60, every=1)
+    assert "proved in a backtest" in rollout.explain().summary
+    assert rollout.replay()
+    assert client.backtest("risk", model=site.worse, recorded=True).anchor == "models:/risk/1"
