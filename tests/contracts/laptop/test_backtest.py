@@ -40,7 +40,7 @@ def build_policy(**step):
     gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "minSamples": 2000}
     return {
         "strategy": {"type": "Shadow", "steps": steps},
-        "gates": [gate | {"tolerance": "0.01"}],
+        "gates": [gate | {"margin": "0.02", "tolerance": "0.01"}],
         "rollback": {"bake": "0s"},
         "recording": {},
     }
@@ -54,7 +54,7 @@ def site(tmp_path_factory):
     models = []
     for seed, cause in enumerate("aab"):
         draw(seed, cause).to_csv(folder / "rows.csv", index=False)
-        models.append(client.train(project=folder / "sluice.yaml").model)
+        models.append(client.train(folder / "sluice.yaml").model)
     draw(3).to_csv(folder / "past.csv", index=False)
     try:
         client.deploy(models[0], policy=build_policy()).wait()
