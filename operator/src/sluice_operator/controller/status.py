@@ -176,7 +176,9 @@ class StatusView:
         if is_over or self.spec.strategy.backtest is None:
             return (body.get("status") or {}).get("backtest") if is_over else None
         found = summarize_backtest(self.spec, self.status)
-        return found and {
+        if found is None:
+            return None
+        return {
             "verdict": found.verdict,
             "message": format_message(found.message),
             "source": format_message(found.facts.source),

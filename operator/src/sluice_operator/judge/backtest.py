@@ -66,7 +66,7 @@ def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> 
 
 def count_pairs(evidence: Evidence) -> int:
     """Return the number of pairs, with or without a label."""
-    return round(_sum_cohorts(evidence)[table.PAIRS])
+    return round(float(_sum_cohorts(evidence)[table.PAIRS]))
 
 
 def _sum_cohorts(evidence: Evidence) -> FloatArray:

@@ -8,7 +8,6 @@ from contextlib import closing
 from functools import partial
 
 from sluice_components.predict.job import LEDGER_URL, ModelChoice
-from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import ProgressLog
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri
@@ -75,7 +74,7 @@ def _check_permitted(given: argparse.Namespace, spec: Spec, body: Object) -> Non
                 code="BacktestNotAllowed",
             )
     name = f"{load_project(given.project).registered_name}/" if given.project else ""
-    models = filter(None, (choose_stable(body), status.candidate, status.anchor))
+    models = filter(None, (status.stable, status.candidate, status.anchor))
     if not all(one.uri.startswith(REGISTRY_PREFIX + name) for one in models):
         raise SpecError(
             f"the CronJob loads only models whose URI starts with {REGISTRY_PREFIX}{name}",
