@@ -131,6 +131,17 @@ def find_project(package: ModelPackage) -> Project | None:
     return None
 
 
+def read_data_lineage(package: ModelPackage) -> dict[str, Any]:
+    """Return the lineage's `data`, which can be anything in a manually sealed package."""
+    data = package.lineage.get("data")
+    return data if isinstance(data, dict) else {}
+
+
+def read_reviewed(package: ModelPackage) -> ReviewReport:
+    """Return the report on the rows that training took from the ledger. It may be empty."""
+    return ReviewReport.model_validate(read_data_lineage(package).get(REPORT_KEY, {}))
+
+
 def read_training_rows(package: ModelPackage, project: Project | None) -> TrainingRows:
     """Return a package's record, or as much of it as the project of an older package implies."""
     if TRAINING_ROWS in package.manifest.files:
@@ -143,10 +154,9 @@ def read_training_rows(package: ModelPackage, project: Project | None) -> Traini
     days = package.profile.columns.get(project.time or "")
     if isinstance(days, CategorySketch) and 0 < days.count == sum(days.categories.values()):
         ends.append(pd.Timestamp(max(days.categories)).as_unit("us") + timedelta(days=1))
-    reviewed = package.lineage.get("data", {}).get(REPORT_KEY, {})
     return TrainingRows(
         last_time=min((pd.Timestamp(end).timestamp() - 1e-6 for end in ends if end), default=None),
-        untraced=ReviewReport.model_validate(reviewed).rows,
+        untraced=read_reviewed(package).rows,
     )
 
 

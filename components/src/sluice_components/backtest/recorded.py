@@ -21,6 +21,7 @@ from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.model_rows import ModelRows
 from sluice_components.predict.pieces import AddPiece, Pieces
 from sluice_components.predict.source import SourceRows
+from sluice_components.reviewed_rows import build_row_key
 from sluice_components.table.convert import Converted
 
 _PIECE_ROWS: Final = 2**15
@@ -61,6 +62,7 @@ class RecordedTable:
         facts = pa.concat_tables(self._facts)
         self.times = np.asarray(facts["at"], dtype=np.float64)
         self.users = RowHasher({"user": facts["user"]}, len(facts)).hash_keys(["user"])
+        self._requests = facts["request"], facts["row"]
         self._labels, self.notes = facts["label"], list[str]()
         reviewed = pc.sum(facts["is_reviewed"]).as_py()
         if reviewed and pc.count(self._labels).as_py() < _NEARLY_ALL * len(facts):
@@ -80,6 +82,13 @@ class RecordedTable:
             numbers = (parse_number(text or "") for text in texts.to_pylist())
             values = pa.chunked_array([[x if x is None else float(x) for x in numbers]], "float64")
         return Converted(values=values, unreadable=pc.if_else(values.is_null(), texts, None))
+
+    def find_learned(self, model: ModelRows) -> Mask:
+        """Return the rows that a model's training has read from the ledger."""
+        if not (keys := set(model.matcher.reviewed.keys.split())):
+            return np.zeros(len(self.times), dtype=bool)
+        requests, rows = (one.to_pylist() for one in self._requests)
+        return np.array([key in keys for key in map(build_row_key, requests, rows)])
 
     def prepare(self, model: ModelRows) -> Mask:
         """Return the rows that have a model's inputs, and choose the source of its features.
@@ -148,6 +157,8 @@ class RecordedTable:
             self._layouts.append((layout, len(at)))
             facts = {
                 "at": at,
+                "request": [name for one in blocks for name in one.request_ids],
+                "row": [row for one in blocks for row in one.rows],
                 "user": pa.array([user for one in blocks for user in one.subjects], pa.string()),
                 "label": pa.array([label for one in blocks for label in one.labels], pa.string()),
                 "is_reviewed": [bool(name) for one in blocks for name in one.labelled_by],

@@ -146,6 +146,8 @@ class _Backtest:
         selection.users, selection.is_traffic = table.users, True
         selection.notes += table.notes
         selection.select_period(table.times, needs_time=False)
+        for model in self.models:
+            selection.leave_out(table.find_learned(model), f"in {model.role}'s training data")
         for model in self._pair:
             selection.leave_out(~table.prepare(model), f"recorded without an input of {model.role}")
         for model in self.models[2:]:

@@ -14,7 +14,7 @@ from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Valu
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
 from sluice_components.plural import format_count
 from sluice_components.predict.model_rows import CANDIDATE, ModelRows
-from sluice_components.training_rows import MAX_REPEATS
+from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
 
 _MAX_INVALID_LABELS: Final = 0.01
 _MAX_ANCHOR_REJECTIONS: Final = 0.05
@@ -78,9 +78,9 @@ class RowSelection:
         if not self.kept.any():
             return
         is_vouched, who = self._job.assume_unseen, model.role.capitalize()
-        live, existed = None, self._job.existed_at.get(model.package.digest)
+        live = None
         if self.is_traffic and self.times is not None:
-            live = self.times > (pd.Timestamp(existed).timestamp() if existed else np.inf)
+            live = self.times > self._date_source(model)
         seen = model.matcher.find_seen(
             self.kept,
             live=live,
@@ -158,6 +158,18 @@ class RowSelection:
             against_safe=tuple(self._against_safe),
             against_harm=tuple(self._against_harm),
         )
+
+    def _date_source(self, model: ModelRows) -> float:
+        """Return when the model, or another one with the same source data, already existed."""
+        job, raw = self._job, read_data_lineage(model.package).get("raw")
+        digests = {model.package.digest}
+        if model.project and raw:
+            others = filter(None, (job.stable, job.anchor))
+            digests |= {one.digest for one in others if read_data_lineage(one).get("raw") == raw}
+        known = (
+            pd.Timestamp(at).timestamp() for key, at in job.existed_at.items() if key in digests
+        )
+        return min(known, default=np.inf)
 
     def _check_labels(self, labels: Labels) -> None:
         if count := int(labels.invalid[self.kept].sum()):

@@ -28,6 +28,8 @@ from sluice_components.training_rows import (
     OWNER,
     SIMILAR,
     find_project,
+    read_data_lineage,
+    read_reviewed,
     read_training_rows,
 )
 
@@ -59,6 +61,7 @@ class TrainingMatcher:
     def __init__(self, package: ModelPackage) -> None:
         self.package, self.project = package, find_project(package)
         self.record = read_training_rows(package, self.project)
+        self.reviewed = read_reviewed(package)
         self._hashes = np.frombuffer(
             package.read(TRAINING_HASHES) if self.record.indexes else b"", "<u4"
         )
@@ -110,14 +113,15 @@ class TrainingMatcher:
 
         Args:
             among: The rows that are not left out for another reason.
-            live: The requests that arrived when the model already existed.
+            live: For recorded traffic, the requests that arrived after the model's source was read.
+                The caller leaves out those in `reviewed`.
             is_own_source: Whether the table is the model's source, and so in the same format.
             is_vouched: Whether the user states that rows of unknown status are unseen.
         """
         seen = SeenRows(mask=np.zeros_like(among))
         past = among if live is None else among & ~live
         if (among & ~past).any():
-            seen.notes.append("existed before some or all of these requests arrived")
+            seen.notes.append("has source data from before some or all of these requests")
         undecided = self._apply_time(
             seen,
             past,
@@ -130,17 +134,23 @@ class TrainingMatcher:
             self._apply_hashes(seen, among, undecided)
         else:
             self._apply_older_hashes(seen, among, undecided, is_own_source=is_own_source)
-        if (past & ~seen.mask).any() and (
-            self.record.untraced > _NEGLIGIBLE * (among & ~seen.mask).sum()
-        ):
-            added = format_count(self.record.untraced, "reviewed or recorded row")
-            seen.unknown.append(f"learned from {added} that cannot be identified")
+        if live is None:
+            self._check_reviewed(seen, among & ~seen.mask)
         return seen
 
     def find_later(self) -> Mask | None:
         """Return the rows that are later than all training rows in any time zone, if known."""
         times, last = self._get(_TIME), self.record.last_time
         return None if times is None or last is None else times > last + _ZONE_SECONDS
+
+    def _check_reviewed(self, seen: SeenRows, kept: Mask) -> None:
+        """A table has no request IDs by which the rows from the ledger could be found."""
+        times, latest, exposed = self._get(_TIME), self.reviewed.latest, kept
+        if times is not None and latest is not None:
+            exposed = kept & ~(times > latest + _ZONE_SECONDS)
+        if min(self.record.untraced, int(exposed.sum())) > _NEGLIGIBLE * kept.sum():
+            added = format_count(self.record.untraced, "reviewed or recorded row")
+            seen.unknown.append(f"learned from {added} that cannot be identified in a table")
 
     def _apply_time(self, seen: SeenRows, rows: Mask, *, is_exact: bool, is_traffic: bool) -> Mask:
         """Return the rows that their time does not decide."""
@@ -157,6 +167,10 @@ class TrainingMatcher:
         earlier: Mask = rows & ~(times > last + margin)
         near: Mask = earlier & (times > last)
         is_temporal = isinstance(project.split, TemporalSplit)
+        if project.owner:  # a later row can share its outcome with an earlier one of its group
+            if not (project.reserve_key or OWNER in self._chunks):
+                seen.mask |= earlier
+            return rows & ~seen.mask
         if project.reserve_key or (self.has_distinct_inputs and not is_temporal):
             return earlier
         if self.has_distinct_inputs:
@@ -260,7 +274,7 @@ class TrainingMatcher:
         self, seen: SeenRows, among: Mask, undecided: Mask, *, is_own_source: bool
     ) -> None:
         """Use the hashes for the champion comparison, which match only unchanged values."""
-        data = self.package.lineage.get("data", {})
+        data = read_data_lineage(self.package)
         if (equal := self._get(_OLDER)) is not None:
             distinct = len(self.package.read(ROW_HASHES)) // 4
             if distinct >= (1 - MAX_REPEATS / 2) * data["refit_rows"]:

@@ -237,7 +237,7 @@ class Project(Section):
     @property
     def reserve_key(self) -> tuple[str, ...]:
         """The columns whose hash selects the reserve. Empty if it is the newest rows, or absent."""
-        if self.reserve is None or (self.time and not self.reserve.by):
+        if self.reserve is None or (self.time and not (self.reserve.by or self.owner)):
             return ()
         changing = {self.target.column, *(n for spec in self.view_specs for n in spec.features)}
         stored = (c.name for c in self.columns if not c.personal or c.name in self.features.names)

@@ -104,8 +104,8 @@ class Reserve(Section):
     by: ColumnKey | None = None
     """Column or columns whose hash selects the rows, such as `customer_id`.
 
-    By default, a project with `time` reserves its newest rows. Other projects use `split.by`, then
-    `entity`, then the row's values.
+    Defaults to `split.by`. Without that, a project with `time` reserves its newest rows, and any
+    other uses `entity` or else the row's values.
     """
 
 

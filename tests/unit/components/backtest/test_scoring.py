@@ -14,6 +14,7 @@ from sluice_components.evaluate.champion import load_champion
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column
 from sluice_components.project.validation import check_reserve
+from sluice_components.reviewed_rows import build_row_key
 from sluice_components.training_rows import find_project
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Label
@@ -249,7 +250,7 @@ def test_a_reserve_must_not_hide_common_inputs_from_training(tmp_path):
 @pytest.mark.slow
 def test_new_rows_of_a_known_group_are_left_out(tmp_path):
     split = {"method": "grouped", "by": "shop", "holdout": 0.2}
-    model = train(tmp_path, OLD[OLD["shop"] < 80], split=split)
+    model = train(tmp_path, OLD[OLD["shop"] < 80], split=split, time="at")
     found = score(model, NEW)
     assert (count_sound(found), len(set(found.groups))) == (80, 20)
     assert "'shop'" in score(model, NEW.drop(columns="shop")).against_safe[0]
@@ -327,6 +328,17 @@ def test_traffic_is_new_to_a_model_that_already_existed(plain, ledger, tmp_path)
     assert score_recorded(build_job(unknown), ledger, "d").against_safe
     job = build_job(unknown, existed_at={unknown.digest: NOW})
     assert count_sound(score_recorded(job, ledger, "d")) == 400
+
+
+def test_rows_learned_from_the_ledger_are_found_by_their_request(plain, ledger, tmp_path):
+    keys = " ".join(build_row_key(f"r{number}", 0) for number in NEW.index[:300])
+    data = plain.lineage["data"] | {"reviewed": {"by": {"ann": 300}, "keys": keys}}
+    lineage = plain.lineage | {"data": data}
+    model = copy_without(plain, tmp_path / "package", TRAINING_ROWS, ROW_HASHES, lineage=lineage)
+    record(ledger, NEW)
+    job = build_job(model, stable=plain, existed_at={plain.digest: NOW})
+    assert count_sound(score_recorded(job, ledger, "d")) == 100
+    assert "300 reviewed" in score(model, NEW).against_safe[-1]
 
 
 def test_labels_of_reviewers_do_not_stand_for_other_traffic(plain, ledger):
