@@ -11,7 +11,6 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import closing
-from datetime import UTC, datetime
 from importlib.metadata import distribution
 from pathlib import Path
 from statistics import median
@@ -37,7 +36,7 @@ def main() -> int:
     """Measure each estimator and file format, and return 1 if a ratio is too high."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="one round; figures are rough")
-    rounds, flights, rows = 1 if parser.parse_args().quick else 5, read_flights(), []
+    rounds, flights, rows = 1 if parser.parse_args().quick else 5, read_flights(), list[Any]()
     with TemporaryDirectory() as name:
         folder, later = Path(name), flights[2 * TRAINING_ROWS :][:ROWS]
         later.to_csv(folder / "later.csv", index=False)
@@ -45,8 +44,10 @@ def main() -> int:
         for kind, estimator in ESTIMATORS.items():
             sizes = TRAINING_ROWS // 2, TRAINING_ROWS
             models = [train(flights[:n], estimator, folder / f"{kind}{n}") for n in sizes]
-            for table in sorted(folder.glob("later.*")):
-                rows.append({"models": kind, "table": table.name} | compare(models, table, rounds))
+            rows += [
+                {"models": kind, "table": table.name} | compare(models, table, rounds)
+                for table in sorted(folder.glob("later.*"))
+            ]
     print(pd.DataFrame(rows).round(2).to_string(index=False))
     worst = max(row["ratio"] for row in rows)
     claim, holds = f"a backtest costs at most {MAX_RATIO} times: {worst:.2f}", worst <= MAX_RATIO
@@ -67,15 +68,15 @@ def read_flights() -> pd.DataFrame:
 def train(rows: pd.DataFrame, estimator: str | None, folder: Path) -> ModelChoice:
     """Train the drafted project in an empty workspace."""
     sluice.train(rows, target="late", estimator=estimator, workspace=folder)
-    return ModelChoice(uri=str(next(folder.rglob("MLmodel")).parent))
+    return ModelChoice(uri=next(folder.rglob("MLmodel")).parent.as_uri())
 
 
 def compare(models: list[ModelChoice], table: Path, rounds: int) -> dict[str, Any]:
     """Return the median CPU seconds of both, which alternate after one round to warm up."""
     spec = Spec.model_validate({"model": {"uri": models[1].uri}, "strategy": {"type": "Shadow"}})
     body = {
-        "metadata": {"name": "late", "creationTimestamp": datetime.now(UTC).isoformat()},
-        "status": {"stable": {"name": "v1", "uri": models[0].uri}},
+        "metadata": {"name": "late"},
+        "status": {"phase": "Healthy", "stable": {"name": "v1", "uri": models[0].uri}},
     }
     source, target, results = Source(path=str(table)), str(table.with_name("out.parquet")), []
 

@@ -79,15 +79,15 @@ class BatchModel:
         )
         self._require_working()
 
-    def answer(self, cells: Mapping[str, Converted]) -> Answers:
-        """Predict or reject each row, and summarize the results."""
+    def answer(self, cells: Mapping[str, Converted], *, summarizes: bool = True) -> Answers:
+        """Predict or reject each row, and by default summarize the results."""
         lookup = [column for column in self._lookup_columns if column.name in cells]
         sound, refusals = check_rows(cells, [*lookup, *self.columns])
         sound = sound.drop(columns=[column.name for column in lookup]) if lookup else sound
         summary = Summary(refused=len(refusals.by_row), refused_columns=refusals.by_column)
         outputs = pa.concat_tables([self.outputs.empty_table(), *self._predict(sound, refusals)])
         inputs = sound.drop(index=list(refusals.by_row), errors="ignore")
-        if len(inputs):
+        if summarizes and len(inputs):
             confidences = outputs[CONFIDENCE].to_numpy() if self.predictor.has_confidence else None
             predictions = outputs[PREDICTION].to_numpy()
             summary = summary.merge(summarize(self.reference, inputs, predictions, confidences))

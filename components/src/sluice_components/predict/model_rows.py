@@ -105,7 +105,7 @@ class ModelRows:
         return ModelScores(*(np.concatenate(self._chunks[n])[rows] for n in ModelScores._fields))
 
     def _predict(self, model: BatchModel, cells: Cells, rows: int) -> None:
-        answers = model.answer(cells)
+        answers = model.answer(cells, summarizes=False)
         self.rejections += answers.refusals.by_reason
         accepted, confidences = np.zeros(rows, dtype=bool), np.full(rows, np.nan)
         accepted[answers.inputs.index] = True

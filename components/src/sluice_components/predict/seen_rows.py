@@ -160,10 +160,9 @@ class TrainingMatcher:
         moment = datetime.fromtimestamp(0, UTC) + timedelta(seconds=last)
         seen.notes.append(f"learned from rows up to {moment:%Y-%m-%d %H:%M:%S} UTC")
         margin, step = 0.0, self.record.time_step
-        if is_traffic:  # a request can arrive at any time in the period that its date stands for
-            margin = _ZONE_SECONDS + step
-        elif not is_exact and (times <= last).any():
-            margin = max(_ZONE_SECONDS, 0.9 * step)  # months differ in length by a tenth
+        if is_traffic or (not is_exact and (times <= last).any()):
+            # A request can arrive at any time in its period. Months differ in length by a tenth.
+            margin = _ZONE_SECONDS + step if is_traffic else max(_ZONE_SECONDS, 0.9 * step)
         earlier: Mask = rows & ~(times > last + margin)
         near: Mask = earlier & (times > last)
         is_temporal = isinstance(project.split, TemporalSplit)

@@ -189,7 +189,7 @@ class Project(Section):
     refit: bool = Field(default=False, exclude_if=is_unset)
     """Fit the model again on all rows, including the hold-out, and register that fit.
 
-    The reported metrics are those of the evaluated fit.
+    The reported metrics are those of the evaluated fit. The rows in `reserve` stay unused.
     """
     acceptance: tuple[Acceptance, ...] = ()
     """Limits on hold-out and serving metrics. A model must meet all of them to be registered."""

@@ -52,6 +52,7 @@ features:
   categorical: [plan]
   unseen: ignore""",
     "split": "split: {{method: temporal, holdout: 0.2, gap: 0s}}",
+    "reserve": "#reserve: {{share: 0.1}}",
     "reviewed": "#reviewed: {{deployment: {name}}}",
     "estimator": """\
 estimator:
@@ -62,7 +63,6 @@ estimator:
         " sklearn.linear_model.LogisticRegression, parameters: {{C: {{low: 0.01, high: 100, log:"
         " true}}, max_iter: 500}}}}]}}"
     ),
-    "reserve": "#reserve: {{share: 0.1}}",
     "refit": "refit: true",
     "acceptance": """\
 acceptance:
