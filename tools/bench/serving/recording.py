@@ -1,0 +1,176 @@
+"""Measure the CPU time that `spec.recording` adds to a request, including the ledger's share.
+
+Two model servers get the same requests in alternating rounds, and one of them records every row.
+The gateway is left out, which raises the percentages. SQLite runs inside the model server. Writes
+build/bench/recording.json, and exits with 1 if a target is missed.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from http.client import HTTPConnection
+from itertools import product
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+import numpy as np
+import psutil
+from overhead_models import MODELS, build_body, build_package
+from sluice_ledger.recorded_inputs import RecordingPolicy
+from sluice_ledger.url import open_ledger
+from sluice_operator.local.free_ports import LOOPBACK, PortPool
+
+ROOT = Path(__file__).resolve().parents[3]
+sys.path[:0] = [str(ROOT / "tests")]
+
+from support.ledger.postgres_server import postgres  # type: ignore[import-not-found]  # noqa: E402
+from support.ledger.service import ServiceProcess, token_of  # type: ignore[import-not-found]  # noqa: E402
+
+RESULT = ROOT / "build" / "bench" / "recording.json"
+GOAL = 0.15
+REQUESTS = {1: 1500, 100: 300}
+"""The requests per round, by their number of rows."""
+POLICY = RecordingPolicy(sample_rate=1, max_bytes=8 << 20, retention_seconds=86_400)
+"""The larger requests reach this limit, so their figures include deleting the oldest rows."""
+
+
+class Server(NamedTuple):
+    """A model server."""
+
+    pid: int
+    port: int
+
+
+def main() -> int:
+    """Run both ledgers, then print and save the results."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--model", choices=MODELS, default="boosted")
+    parser.add_argument("--only", choices=("SQLite", "PostgreSQL"))
+    parser.add_argument("--subjects", action="store_true", help="name a subject in every row")
+    parser.add_argument("--rounds", type=int, default=7, help="each figure is their median")
+    parser.add_argument("--quick", action="store_const", const=1, dest="rounds", help="one round")
+    options, claims = parser.parse_args(), []
+    os.environ.update(OMP_NUM_THREADS="1", SLUICE_LEDGER_TOKEN=token_of("all"))
+    with TemporaryDirectory() as name:
+        build_package(MODELS[options.model], Path(name, "model"))
+        for backend in [options.only] if options.only else ("SQLite", "PostgreSQL"):
+            for claim, holds in compare(Path(name, backend), options):
+                print(f"{'holds' if holds else 'FAILS'}: {backend}, {claim}", flush=True)
+                claims.append({"claim": f"{backend}, {claim}", "holds": holds})
+    RESULT.parent.mkdir(parents=True, exist_ok=True)
+    RESULT.write_text(json.dumps({"name": "recording", "claims": claims}, indent=2) + "\n")
+    return 0 if all(one["holds"] for one in claims) else 1
+
+
+def compare(folder: Path, options: argparse.Namespace) -> Iterator[tuple[str, bool]]:
+    """Yield the claims about the ledger after which the folder is named."""
+    with ExitStack() as stack:
+        url = _start_ledger(folder, stack)
+        ledger = stack.enter_context(closing(open_ledger(url)))
+        ledger.set_recording("on", POLICY)
+        servers = [stack.enter_context(_serve(folder / name, url)) for name in ("off", "on")]
+        for rows, count in REQUESTS.items():
+            costs = np.zeros((options.rounds + 1, 2, 2))
+            for turn, side in product(range(len(costs)), range(2)):
+                bodies = _build_bodies(options, rows, range(turn * count, (turn + 1) * count))
+                place = (turn + side) % 2
+                costs[turn, place] = _measure(servers[place], servers, bodies, options)
+            off, on = costs[1:, 0], costs[1:, 1]  # the first round is a warm-up
+            added = float(np.median(on.sum(axis=1) / off.sum(axis=1))) - 1
+            server, service = np.median(on - off, axis=0)
+            shares = f" (server {server:+.0f} µs, ledger {service:+.0f} µs)" if service else ""
+            words = f"{rows}-row requests: {added:+.1%} on {np.median(off.sum(axis=1)):,.0f} µs"
+            yield f"{words}{shares}, at most {GOAL:.0%}", added <= GOAL
+        status = ledger.read_recording("on")
+    found = status.rows + status.evicted
+    sent = (options.rounds + 1) * sum(rows * count for rows, count in REQUESTS.items())
+    size = status.bytes / status.rows
+    yield f"{found:,} of {sent:,} rows were recorded, in {size:.0f} bytes each", found == sent
+
+
+def _start_ledger(folder: Path, stack: ExitStack) -> str:
+    folder.mkdir()
+    if folder.name == "SQLite":
+        return f"sqlite:///{folder}/ledger.db"
+    database = stack.enter_context(postgres(autovacuum="off")).database()
+    service = ServiceProcess(database=database, folder=folder)
+    stack.callback(service.stop)
+    service.start()
+    return f"{service.address.url}?namespace=shop"
+
+
+@contextmanager
+def _serve(folder: Path, url: str) -> Iterator[Server]:
+    folder.mkdir()
+    port = PortPool().acquire()
+    extra = {"deployment": folder.name, "revision": "v1", "ledger": url, "spool": f"{folder}/spool"}
+    model = {"name": "model", "parameters": {"uri": "../../model", "extra": extra}}
+    (folder / "settings.json").write_text(json.dumps({"http_port": port, "metrics_port": 0}))
+    (folder / "model-settings.json").write_text(json.dumps(model))
+    command = (sys.executable, "-m", "sluice_serving.launcher", "start", folder)
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        try:
+            while process.poll() is None and not _is_ready(port):
+                time.sleep(0.2)
+            yield Server(process.pid, port)
+        finally:
+            process.terminate()
+
+
+def _is_ready(port: int) -> bool:
+    with suppress(OSError), closing(HTTPConnection(LOOPBACK, port, 60)) as connection:
+        connection.request("GET", "/v2/models/model/ready")
+        return connection.getresponse().status == 200
+    return False
+
+
+def _build_bodies(options: argparse.Namespace, rows: int, numbers: range) -> list[bytes]:
+    body = build_body(MODELS[options.model], rows)
+    if not options.subjects:
+        return [body] * len(numbers)
+    inputs, person = (
+        json.loads(body)["inputs"],
+        {"name": "person", "shape": [rows], "datatype": "INT64"},
+    )
+    tensors = (person | {"data": [*range(n * rows, (n + 1) * rows)]} for n in numbers)
+    return [json.dumps({"inputs": [*inputs, one]}).encode() for one in tensors]
+
+
+def _measure(
+    server: Server, servers: list[Server], bodies: list[bytes], options: argparse.Namespace
+) -> list[float]:
+    """Return the microseconds per request of a server and of the ledger, until both are quiet."""
+    headers = {"content-type": "application/json"}
+    headers |= {"x-sluice-subject-column": "person"} if options.subjects else {}
+    before = last = _read_cpu_seconds()
+    with closing(HTTPConnection(LOOPBACK, server.port, 60)) as connection:
+        for body in bodies:
+            connection.request("POST", "/v2/models/model/infer", body, headers)
+            response = connection.getresponse()
+            if (text := response.read()) and response.status != 200:
+                raise SystemExit(f"HTTP {response.status}: {text[:300]!r}")
+    time.sleep(1.5)  # rows are encoded within a second, and sent within another
+    while sum((now := _read_cpu_seconds()).values()) - sum(last.values()) > 0.03:
+        last = now
+        time.sleep(1)
+    used = {pid: (seconds - before.get(pid, 0)) * 1e6 / len(bodies) for pid, seconds in now.items()}
+    return [used[server.pid], sum(used[pid] for pid in used.keys() - {one.pid for one in servers})]
+
+
+def _read_cpu_seconds() -> dict[int, float]:
+    """Read each child's CPU clock, whose ID is what `clock_getcpuclockid` returns."""
+    found = {}
+    for child in psutil.Process().children(recursive=True):
+        with suppress(OSError):
+            found[child.pid] = time.clock_gettime((~child.pid << 3) | 2)
+    return found
+
+
+if __name__ == "__main__":
+    sys.exit(main())
