@@ -21,6 +21,7 @@ from sluice_ledger.spool import DAMAGED, Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
 from support.features.projects import write_project
+from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, queued, truth
 
 ANN, BOB = "ann@example.com", "bob@example.com"
@@ -74,6 +75,7 @@ def test_one_command_leaves_no_trace_and_is_recorded_without_the_subject(shop):
     spool.quarantine(spool.segments()[0])
     with open_ledger(shop) as server:
         server.append_reviews([queued(f"waiting-{ANN}", inputs=json.dumps({"email": ANN}))])
+        record_inputs(server, "churn", {"email": [ANN, BOB]}, ids=[f"waiting-{ANN}", "other"])
 
         receipt = erase(shop, ANN, "stranger", "--yes")
 
@@ -81,6 +83,7 @@ def test_one_command_leaves_no_trace_and_is_recorded_without_the_subject(shop):
         (entry,) = list_entries(server, AuditQuery(kinds=("erasure",)))
     assert (receipt["status"], receipt["subjects"], receipt["unknown"]) == ("Complete", 2, [1])
     counts = {"requests": 2, "predictions": 2, "labels": 1, "reviews": 1, "visits": 1}
+    counts["recorded_inputs"] = 1
     assert (receipt["ledger"]["counts"], entry.data["removed"]["ledger"]) == (counts, counts)
     assert receipt["spool"]["counts"] == {"quarantined_lines": 1}
     traces = [text.encode() in content for one in (ANN, BOB) for text in (one, digest_user(one))]

@@ -1,6 +1,6 @@
 """Measure the CPU time that `spec.recording` adds to a request, including the ledger's share.
 
-Two model servers get the same requests in alternating rounds, and one of them records every row.
+Two model servers get the same requests in turns, and one of them records every row.
 The gateway is left out, which raises the percentages. SQLite runs inside the model server. Writes
 build/bench/recording.json, and exits with 1 if a target is missed.
 """
@@ -12,12 +12,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import psutil
@@ -36,15 +36,19 @@ RESULT = ROOT / "build" / "bench" / "recording.json"
 GOAL = 0.15
 REQUESTS = {1: 1500, 100: 300}
 """The requests per round, by their number of rows."""
+TURN = 10
+"""Requests per turn. Short turns expose both servers to the same load on the machine."""
 POLICY = RecordingPolicy(sample_rate=1, max_bytes=8 << 20, retention_seconds=86_400)
 """The larger requests reach this limit, so their figures include deleting the oldest rows."""
 
 
 class Server(NamedTuple):
-    """A model server."""
+    """A model server with its own ledger."""
 
-    pid: int
     port: int
+    url: str
+    pids: tuple[list[int], list[int]]
+    """The processes of the server, and those of the ledger."""
 
 
 def main() -> int:
@@ -71,56 +75,50 @@ def main() -> int:
 def compare(folder: Path, options: argparse.Namespace) -> Iterator[tuple[str, bool]]:
     """Yield the claims about the ledger after which the folder is named."""
     with ExitStack() as stack:
-        url = _start_ledger(folder, stack)
-        ledger = stack.enter_context(closing(open_ledger(url)))
-        ledger.set_recording("on", POLICY)
-        servers = [stack.enter_context(_serve(folder / name, url)) for name in ("off", "on")]
+        servers = [_start(folder / name, stack) for name in ("off", "on")]
         for rows, count in REQUESTS.items():
-            costs = np.zeros((options.rounds + 1, 2, 2))
-            for turn, side in product(range(len(costs)), range(2)):
-                bodies = _build_bodies(options, rows, range(turn * count, (turn + 1) * count))
-                place = (turn + side) % 2
-                costs[turn, place] = _measure(servers[place], servers, bodies, options)
+            turns = (range(turn * count, (turn + 1) * count) for turn in range(options.rounds + 1))
+            costs = np.array(
+                [_measure(servers, _build_bodies(options, rows, one), options) for one in turns]
+            )
             off, on = costs[1:, 0], costs[1:, 1]  # the first round is a warm-up
             added = float(np.median(on.sum(axis=1) / off.sum(axis=1))) - 1
             server, service = np.median(on - off, axis=0)
-            shares = f" (server {server:+.0f} µs, ledger {service:+.0f} µs)" if service else ""
-            words = f"{rows}-row requests: {added:+.1%} on {np.median(off.sum(axis=1)):,.0f} µs"
+            shares = f" (server {server:+.3f} ms, ledger {service:+.3f} ms)" if service else ""
+            words = f"{rows}-row requests: {added:+.1%} on {np.median(off.sum(axis=1)):,.3f} ms"
             yield f"{words}{shares}, at most {GOAL:.0%}", added <= GOAL
-        status = ledger.read_recording("on")
+        with closing(open_ledger(servers[1].url)) as ledger:
+            status = ledger.read_recording("on")
     found = status.rows + status.evicted
     sent = (options.rounds + 1) * sum(rows * count for rows, count in REQUESTS.items())
     size = status.bytes / status.rows
     yield f"{found:,} of {sent:,} rows were recorded, in {size:.0f} bytes each", found == sent
 
 
-def _start_ledger(folder: Path, stack: ExitStack) -> str:
-    folder.mkdir()
-    if folder.name == "SQLite":
-        return f"sqlite:///{folder}/ledger.db"
-    database = stack.enter_context(postgres(autovacuum="off")).database()
-    service = ServiceProcess(database=database, folder=folder)
-    stack.callback(service.stop)
-    service.start()
-    return f"{service.address.url}?namespace=shop"
-
-
-@contextmanager
-def _serve(folder: Path, url: str) -> Iterator[Server]:
-    folder.mkdir()
-    port = PortPool().acquire()
+def _start(folder: Path, stack: ExitStack) -> Server:
+    folder.mkdir(parents=True)
+    url, pids, port = f"sqlite:///{folder}/ledger.db", [], PortPool().acquire()
+    if folder.parent.name == "PostgreSQL":
+        database = stack.enter_context(postgres(autovacuum="off"))
+        service = ServiceProcess(database=database.database(), folder=folder)
+        stack.callback(service.stop)
+        service.start()
+        url, pids = (
+            f"{service.address.url}?namespace=shop",
+            [database.process.pid, service.process.pid],
+        )
+    with closing(open_ledger(url)) as ledger:
+        ledger.set_recording("on", POLICY if folder.name == "on" else None)
     extra = {"deployment": folder.name, "revision": "v1", "ledger": url, "spool": f"{folder}/spool"}
     model = {"name": "model", "parameters": {"uri": "../../model", "extra": extra}}
     (folder / "settings.json").write_text(json.dumps({"http_port": port, "metrics_port": 0}))
     (folder / "model-settings.json").write_text(json.dumps(model))
     command = (sys.executable, "-m", "sluice_serving.launcher", "start", folder)
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        try:
-            while process.poll() is None and not _is_ready(port):
-                time.sleep(0.2)
-            yield Server(process.pid, port)
-        finally:
-            process.terminate()
+    process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
+    stack.callback(process.terminate)
+    while process.poll() is None and not _is_ready(port):
+        time.sleep(0.2)
+    return Server(port, url, ([process.pid], pids))
 
 
 def _is_ready(port: int) -> bool:
@@ -142,34 +140,36 @@ def _build_bodies(options: argparse.Namespace, rows: int, numbers: range) -> lis
     return [json.dumps({"inputs": [*inputs, one]}).encode() for one in tensors]
 
 
-def _measure(
-    server: Server, servers: list[Server], bodies: list[bytes], options: argparse.Namespace
-) -> list[float]:
-    """Return the microseconds per request of a server and of the ledger, until both are quiet."""
+def _measure(servers: list[Server], bodies: list[bytes], options: argparse.Namespace) -> Any:
+    """Return the milliseconds per request of each server and its ledger, until all are quiet."""
     headers = {"content-type": "application/json"}
     headers |= {"x-sluice-subject-column": "person"} if options.subjects else {}
-    before = last = _read_cpu_seconds()
-    with closing(HTTPConnection(LOOPBACK, server.port, 60)) as connection:
-        for body in bodies:
+    before = _read_costs(servers)
+    connections = [HTTPConnection(LOOPBACK, one.port, 60) for one in servers]
+    for start, connection in product(range(0, len(bodies), TURN), connections):
+        for body in bodies[start : start + TURN]:
             connection.request("POST", "/v2/models/model/infer", body, headers)
             response = connection.getresponse()
             if (text := response.read()) and response.status != 200:
                 raise SystemExit(f"HTTP {response.status}: {text[:300]!r}")
     time.sleep(1.5)  # rows are encoded within a second, and sent within another
-    while sum((now := _read_cpu_seconds()).values()) - sum(last.values()) > 0.03:
+    last = before
+    while ((now := _read_costs(servers)) - last).sum() > 0.05:
         last = now
         time.sleep(1)
-    used = {pid: (seconds - before.get(pid, 0)) * 1e6 / len(bodies) for pid, seconds in now.items()}
-    return [used[server.pid], sum(used[pid] for pid in used.keys() - {one.pid for one in servers})]
+    for connection in connections:
+        connection.close()
+    return (now - before) * 1000 / len(bodies)
 
 
-def _read_cpu_seconds() -> dict[int, float]:
-    """Read each child's CPU clock, whose ID is what `clock_getcpuclockid` returns."""
-    found = {}
-    for child in psutil.Process().children(recursive=True):
-        with suppress(OSError):
-            found[child.pid] = time.clock_gettime((~child.pid << 3) | 2)
-    return found
+def _read_costs(servers: list[Server]) -> Any:
+    return np.array([[sum(map(_read_cpu_seconds, pids)) for pids in one.pids] for one in servers])
+
+
+def _read_cpu_seconds(pid: int) -> float:
+    """Read the CPU clocks of a process tree. Their IDs are what `clock_getcpuclockid` returns."""
+    pids = [pid, *(one.pid for one in psutil.Process(pid).children(recursive=True))]
+    return sum(time.clock_gettime((~one << 3) | 2) for one in pids)
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ from sluice.services.backup.s3 import Bucket
 from sluice_ledger.audit import AuditKind, AuditQuery, list_entries
 from sluice_ledger.audit.log_file import export_pages
 from sluice_ledger.audit.verify import verify_log
+from sluice_ledger.served_rows import digest_entity
 from support.cli.backup_site import (
     BUCKET,
     PASSWORD,
@@ -41,6 +42,7 @@ from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
 from support.ledger.audit import SECRET, build_event, list_ids
+from support.ledger.inputs import POLICY, record_inputs
 from support.ledger.rows import answered, served
 from support.messages import assert_message
 
@@ -292,10 +294,16 @@ def test_a_restore_repeats_the_erasures_that_followed_its_backup(
     only_ledger, location = ("--skip", "mlflow", "--skip", "buckets"), tmp_path / "backups"
     with new_site(server, tmp_path / "lost", installed) as lost, lost.open_ledger() as ledger:
         ledger.append_predictions(answered(f"of-{one}", subject=one) for one in ("ann", "bob"))
+        subjects = [[None, digest_entity("ann"), digest_entity("bob")]]
+        record_inputs(
+            ledger, "churn", {"age": [1, 2, 3]}, ids=["of-ann", "a", "b"], subjects=subjects
+        )
         assert create(lost, location, *only_ledger).returncode == 0
         (first,) = location.iterdir()
         ledger.erase_subjects(["ann"])
         assert create(lost, location, *only_ledger).returncode == 0
+    with target.open_ledger() as ledger:
+        ledger.set_recording("churn", POLICY)
 
     done = restore(target, location, *only_ledger, name=first.name)
 
@@ -304,6 +312,8 @@ def test_a_restore_repeats_the_erasures_that_followed_its_backup(
         ledger.append_predictions([answered("late", subject="ann")])
         rows = ledger.read_predictions("churn", 0).predictions
         assert [one.request_id for one in rows] == ["of-bob"]
+        record_inputs(ledger, "churn", {"age": [4]}, ids=["c"])
+        assert ledger.read_inputs("churn", 0).blocks[0].columns == {"age": [3, 4]}
         assert [one.kind for one in list_entries(ledger, AuditQuery())] == ["restore", "erasure"]
 
 

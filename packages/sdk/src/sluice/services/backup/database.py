@@ -77,7 +77,7 @@ LAYOUTS: Final = {
         )
         | dict.fromkeys(("audit_head", "audit_body", "audit_checkpoint"), "true")
         # The operator records the policies as soon as it starts.
-        | {"audit_entry": f"kind IN {STARTUP_KINDS}"},
+        | {"audit_entry": f"kind IN {STARTUP_KINDS}", "recording": "true"},
     ),
     Part.MLFLOW: Layout(
         version_table="alembic_version",
