@@ -25,6 +25,7 @@ from overhead_models import MODELS, build_body, build_package
 from sluice_ledger.recorded_inputs import RecordingPolicy
 from sluice_ledger.url import open_ledger
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_serving.input_recorder import WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path[:0] = [str(ROOT / "tests")]
@@ -57,7 +58,8 @@ def main() -> int:
     parser.add_argument("--model", choices=MODELS, default="boosted")
     parser.add_argument("--only", choices=("SQLite", "PostgreSQL"))
     parser.add_argument("--subjects", action="store_true", help="name a subject in every row")
-    parser.add_argument("--rounds", type=int, default=7, help="each figure is their median")
+    parser.add_argument("--slow", action="store_true", help="send one request per second")
+    parser.add_argument("--rounds", type=int, default=5, help="each figure is their median")
     parser.add_argument("--quick", action="store_const", const=1, dest="rounds", help="one round")
     options, claims = parser.parse_args(), []
     os.environ.update(OMP_NUM_THREADS="1", SLUICE_LEDGER_TOKEN=token_of("all"))
@@ -74,9 +76,10 @@ def main() -> int:
 
 def compare(folder: Path, options: argparse.Namespace) -> Iterator[tuple[str, bool]]:
     """Yield the claims about the ledger after which the folder is named."""
+    requests = dict.fromkeys(REQUESTS, TURN) if options.slow else REQUESTS
     with ExitStack() as stack:
         servers = [_start(folder / name, stack) for name in ("off", "on")]
-        for rows, count in REQUESTS.items():
+        for rows, count in requests.items():
             turns = (range(turn * count, (turn + 1) * count) for turn in range(options.rounds + 1))
             costs = np.array(
                 [_measure(servers, _build_bodies(options, rows, one), options) for one in turns]
@@ -90,7 +93,7 @@ def compare(folder: Path, options: argparse.Namespace) -> Iterator[tuple[str, bo
         with closing(open_ledger(servers[1].url)) as ledger:
             status = ledger.read_recording("on")
     found = status.rows + status.evicted
-    sent = (options.rounds + 1) * sum(rows * count for rows, count in REQUESTS.items())
+    sent = (options.rounds + 1) * sum(rows * count for rows, count in requests.items())
     size = status.bytes / status.rows
     yield f"{found:,} of {sent:,} rows were recorded, in {size:.0f} bytes each", found == sent
 
@@ -146,13 +149,15 @@ def _measure(servers: list[Server], bodies: list[bytes], options: argparse.Names
     headers |= {"x-sluice-subject-column": "person"} if options.subjects else {}
     before = _read_costs(servers)
     connections = [HTTPConnection(LOOPBACK, one.port, 60) for one in servers]
-    for start, connection in product(range(0, len(bodies), TURN), connections):
-        for body in bodies[start : start + TURN]:
+    turn = 1 if options.slow else TURN
+    for start, connection in product(range(0, len(bodies), turn), connections):
+        time.sleep(options.slow / len(servers))
+        for body in bodies[start : start + turn]:
             connection.request("POST", "/v2/models/model/infer", body, headers)
             response = connection.getresponse()
             if (text := response.read()) and response.status != 200:
                 raise SystemExit(f"HTTP {response.status}: {text[:300]!r}")
-    time.sleep(1.5)  # rows are encoded within a second, and sent within another
+    time.sleep(WAIT_SECONDS + 1.5)  # until the last rows have been encoded and sent
     last = before
     while ((now := _read_costs(servers)) - last).sum() > 0.05:
         last = now

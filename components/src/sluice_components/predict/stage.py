@@ -215,6 +215,7 @@ class _Batch:
             retry(lambda: recorder.record(self.locations.ledger, summary, show), StoreError)
         except LedgerError as error:
             return str(error)
+        self.warnings += recorder.warnings
         return ""
 
 

@@ -42,8 +42,11 @@ from sluice_serving.text import escape_line
 MAX_WAITING_VALUES = 20_000_000
 QUEUE_BYTES = 64 << 20
 """The memory for encoded rows that wait for the ledger."""
-POLICY_WAIT_SECONDS = 5.0
-"""How long a new server keeps rows before it has read whether to record them."""
+BLOCK_ROWS, WAIT_SECONDS = 200, 4.0
+"""Fewer rows wait this long for more, because a commit costs as much as a request.
+
+A new server keeps any number for this long, until it has read whether to record them.
+"""
 _KEY_BYTES, _DIGEST_BYTES, _ROW_BYTES = 250, 90, 40
 """The approximate memory of a request, a digest and a row number in a block."""
 _encode = partial(orjson.dumps, option=orjson.OPT_SERIALIZE_NUMPY)
@@ -108,12 +111,17 @@ class InputRecorder:
         with self._lock:
             self._policy, self.is_active = policy, policy is not None
 
-    def encode(self) -> None:
+    def encode(self, *, is_last: bool = False) -> None:
         """Turn the sampled rows of the waiting requests into blocks. Never raises."""
         with self._lock:
             policy, waiting = self._policy, self._waiting
+            is_due = (
+                is_last or not waiting or abs(time.time() - waiting[0].answered.at) > WAIT_SECONDS
+            )
+            if self._rows < BLOCK_ROWS and not is_due:
+                return
             if policy is None and self.is_active:
-                if waiting and time.time() - waiting[0].answered.at > POLICY_WAIT_SECONDS:
+                if is_due:
                     self._waiting, self._rows, self._missed = [], 0, self._missed + self._rows
                 return
             rows, missed = self._rows, self._missed

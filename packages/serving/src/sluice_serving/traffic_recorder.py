@@ -155,7 +155,7 @@ class TrafficRecorder:
         while not self._closing.wait(max(self.shipper.ship(time.monotonic()), TICK_SECONDS)):
             pass
         self._counting.join()
-        self.inputs.encode()
+        self.inputs.encode(is_last=True)
         self.shipper.ship(time.monotonic())
         self.shipper.disconnect()
 

@@ -188,3 +188,4 @@ def test_inputs_that_cannot_be_recorded_only_cause_a_warning(tmp_path, monkeypat
         ledger.set_recording("loans", POLICY)
         report = run_batch(tmp_path, ledger=url, model=STABLE)
         assert (report.recorded, ledger.read_recording("loans").dropped) == (True, 2)
+    assert "2 rows were not recorded" in report.warnings[0]

@@ -168,6 +168,13 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             )
         return super().append_inputs(block)
 
+    @override
+    def expire_inputs(self) -> None:
+        """Also overwrite the deleted bytes, as `expire` does."""
+        with self._transaction("read", "DEFERRED") as connection:
+            connection.execute("PRAGMA secure_delete = ON")
+        super().expire_inputs()
+
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
         fit, refusals = validate_records(targets)
