@@ -2555,8 +2555,36 @@ spec:
                           type: integer
                           minimum: 0
                         code:
-                          description: 'A special need or obstacle: Users, Bursts, LivePairs, DominantUser
-                            or LabelMismatch.'
+                          description: 'A special need or obstacle: Users, Bursts, OtherGates, LivePairs,
+                            DominantUser or LabelMismatch.'
+                          type: string
+                          maxLength: 128
+                    review:
+                      description: Present if the gate requests reviews, rests on them, or needs no labels.
+                      type: object
+                      properties:
+                        rows:
+                          description: 'What the queue draws from: Disagreements, Flagged or Random.'
+                          type: string
+                          maxLength: 128
+                        labels:
+                          description: Rows of that kind that reviewers have labelled.
+                          type: integer
+                          minimum: 0
+                        skipped:
+                          description: Rows that they have skipped, which count as the worst case.
+                          type: integer
+                          minimum: 0
+                        remaining:
+                          description: About how many more labels a verdict needs, if the queue requests
+                            them for this gate.
+                          type: integer
+                          minimum: 0
+                        basis:
+                          description: 'Reviews or Agreement (no labels), if the verdict and the estimate
+                            rest on that. `samples` is then the number of predictions that they represent.
+                            Similarity: the gate is not judged, and not awaited, because the models''
+                            outputs are similar.'
                           type: string
                           maxLength: 128
                     lower:

@@ -33,10 +33,16 @@ def answered(
 
 
 def truth(
-    request: str, label: str = "1", row: int = 0, at: float = 2000.0, *, correction: bool = False
+    request: str,
+    label: str = "1",
+    row: int = 0,
+    at: float = 2000.0,
+    *,
+    correction: bool = False,
+    by: str = "",
 ) -> Label:
     """The label of one row."""
-    return Label(request_id=request, row=row, label=label, at=at, correction=correction)
+    return Label(request_id=request, row=row, label=label, at=at, correction=correction, by=by)
 
 
 def happened(

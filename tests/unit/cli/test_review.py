@@ -8,6 +8,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 from sluice.services.review.label_studio import build_config
+from sluice.services.review.packed_row import unpack_row
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
@@ -15,6 +16,7 @@ from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line, find_numbers
 from support.file_size_limit import limit_file_size
 from support.ledger.review_rows import IDS, INPUTS, enqueue, fill, read_labels, review_row
+from support.ledger.rollout_reviews import predict, request
 from support.ledger.service import service, token_of
 from support.ledger.world import shared_postgres
 from support.messages import assert_message
@@ -163,3 +165,33 @@ def test_an_export_that_fills_the_disk_leaves_no_partial_file(ledger, review, tm
     assert f"{name}: File too large" in done.stderr
     assert not list(tmp_path.glob(f"*{name}*"))
     assert 53 in find_numbers(review("export", "loans", name).stdout)
+
+
+def test_the_rows_of_a_rollout_keep_their_order_and_reveal_no_prediction(ledger, review, tmp_path):
+    predict(ledger)
+    request(ledger)
+    assert "`recording: {}`" in review("export", "churn", "q.csv").stdout
+    review("export", "churn", "q.json")
+    listed = json.loads(review("list", "churn", "-o", "json").stdout)["rows"]
+    tasks = json.loads((tmp_path / "q.json").read_text())
+    lines = edit(tmp_path / "q.csv", {"label": "1"}, {"label": "0"})
+    assert [one["request"] for one in lines] == [one["request_id"] for one in listed]
+    assert not any(one["prediction"] or one["confidence"] for one in (*lines, *listed))
+    assert not any(unpack_row(one["sluice_row"], "").prediction for one in lines)
+    assert [one["predictions"] for one in tasks] == [[]] * 10
+    review("import", "q.csv", "--by", "ann")
+    assert "about 8 more labels" in review("list", "churn").stdout
+
+
+@pytest.mark.integration
+def test_only_a_reviewer_of_the_service_reads_the_rows_of_a_rollout(review, tmp_path):
+    with service(shared_postgres().database(), tmp_path) as address, address.ledger() as ledger:
+        predict(ledger)
+        with address.ledger("operator") as operator:
+            request(operator)
+        ran = {
+            who: review("list", "churn", "--ledger", address.url, SLUICE_LEDGER_TOKEN=token_of(who))
+            for who in ("reviewer", "operator")
+        }
+    assert "about 10 more labels" in ran["reviewer"].stdout
+    assert "rollout-queue" in ran["operator"].stderr

@@ -47,7 +47,7 @@ def read_public(
         uv = [str(ROOT / ".uv" / "bin" / "uv"), "run", "--quiet", "--python", sys.executable]
         subprocess.run([*uv, "--script", str(script), package, item, str(file)], check=True)
     rows = pd.read_csv(file, usecols=[*keep, target] if keep else None)
-    return rows.drop(columns=list(unused)).dropna().rename(columns={target: "y"})
+    return rows.drop(columns=list(unused)).dropna().rename(columns={"y": "y_input", target: "y"})
 
 
 def read_flights(target: Callable[[Any], Any], *, has_left: bool) -> pd.DataFrame:

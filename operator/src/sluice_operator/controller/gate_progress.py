@@ -11,8 +11,9 @@ from sluice_kube.interface import Plain
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.findings import list_pair_figures
-from sluice_operator.rollout.concerns import find_open_gates, get_concern
+from sluice_operator.rollout.concerns import find_excused_gates, find_open_gates, get_concern
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
+from sluice_operator.rollout.reviews import find_requesting_gate
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import counts_users_once, is_dominated
 
@@ -30,7 +31,26 @@ def measurement_to_dict(gate: Gate, state: GateState) -> Plain:
         shown["tradeOff"] = ", ".join(
             f"{one.name} from {one.stable:.1%} to {one.candidate:.1%}" for one in figures
         )
+    if (review := state.evidence.review).basis:
+        basis = "Agreement" if review.is_label_free else "Reviews"
+        shown["review"] = _review_to_dict(state) | {"basis": basis}
     return shown
+
+
+def _review_to_dict(state: GateState) -> Plain:
+    review = state.evidence.review
+    return {"rows": review.rows.value, "labels": review.labels, "skipped": review.skipped}
+
+
+def _add_reviews(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
+    more: Plain = {name: {"basis": "Similarity"} for name in find_excused_gates(spec, status)}
+    if name := find_requesting_gate(spec, status):
+        state = status.gates[name]
+        more[name] = _review_to_dict(state) | {"remaining": state.evidence.review.remaining}
+    return [
+        one | {"review": one.get("review", {}) | more[one["name"]]} if one["name"] in more else one
+        for one in gates
+    ]
 
 
 def _find_scale(gate: Gate, state: GateState) -> str:
@@ -47,6 +67,7 @@ def _find_scale(gate: Gate, state: GateState) -> str:
 
 def add_waits(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
     """Add the field `wait` to the status of each gate that the current step waits for."""
+    gates = _add_reviews(spec, status, gates)
     is_in_step = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
     awaited = find_awaited_gates(spec, status) if is_in_step else ()
     if not awaited or not status.gates.keys() >= set(awaited):
@@ -82,6 +103,7 @@ def _find_need(state: GateState) -> str:
         "LabelMismatch": describe_mismatch(state.test, state.evidence),
         "DominantUser": is_dominated(state),
         "LivePairs": past and past.is_safe and past.matches_live is None,
+        "OtherGates": state.evidence.verdict is Verdict.SAFE and state.evidence.review.basis,
         "Bursts": state.evidence.verdict is Verdict.SAFE,
         "Users": counts_users_once(state) or state.by_user,
     }

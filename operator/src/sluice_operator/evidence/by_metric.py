@@ -19,7 +19,11 @@ class HasQueryText(Protocol):
 
 @runtime_checkable
 class RequestsTags(Protocol):
-    """A source that makes model servers record segment columns."""
+    """A source that makes model servers record segment columns, and fills the review queue."""
+
+    def request_reviews(self, name: str, questions: tuple[GateQuery, ...]) -> None:
+        """Publish or withdraw a deployment's request for labels. This never raises."""
+        ...
 
     def withdraw_tags(self, name: str) -> None:
         """Stop recording segment columns for a deployment. This never raises."""
@@ -35,8 +39,9 @@ class EvidenceByMetric:
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. There is one call per metric, and one for all tallies."""
-        if not any(question.by and question.tagged for question in questions):
-            for source in dict.fromkeys(self._taggers):
+        for source in dict.fromkeys(self._taggers):
+            source.request_reviews(name, questions)
+            if not any(question.by and question.tagged for question in questions):
                 source.withdraw_tags(name)
         answers: dict[str, Window] = {}
         batches: dict[str, list[GateQuery]] = {}

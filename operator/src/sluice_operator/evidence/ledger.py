@@ -42,6 +42,7 @@ from sluice_ledger.records import (
     WorthOutcomes,
 )
 from sluice_ledger.retention import request_retention
+from sluice_ledger.rollout_reviews import ReviewRequest, locate_request
 from sluice_ledger.segments import CohortCounts, CohortSegments, request_segments
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
@@ -608,6 +609,8 @@ class LedgerEvidence:
         """For each deployment, the pairs of stable and candidate whose policy is not withdrawn."""
         self._retained: dict[tuple[str, str], tuple[object, float]] = {}
         """For each deployment and gate, the last request for retention and when to renew it."""
+        self._requests: dict[str, tuple[str, float]] = {}
+        """For each deployment, the published request for labels and when to renew it."""
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. A query without a cursor starts counting now."""
@@ -634,6 +637,23 @@ class LedgerEvidence:
             if self._ledger is not None and (found := self._ledger.get_document(key)):
                 return found.body
         return ""
+
+    def request_reviews(self, name: str, questions: tuple[GateQuery, ...]) -> None:
+        """Publish the labels that a rollout needs. After an error, the next call retries."""
+        if name not in self._requests and not any(one.review for one in questions):
+            return
+        body, now = next(filter(None, map(_format_review_request, questions)), ""), time.monotonic()
+        sent, due = self._requests.setdefault(name, ("unknown", now))
+        if sent == body and (now < due or not body):
+            return
+        with suppress(LedgerError, OSError):
+            if self._ledger is None:
+                self._ledger = self._open_ledger()
+            if body:
+                self._ledger.put_document(locate_request(name), body)
+            else:
+                self._ledger.delete_document(locate_request(name))
+            self._requests[name] = body, now + RENEW_RETENTION_SECONDS
 
     def withdraw_tags(self, name: str) -> None:
         """Withdraw the segment policies of a deployment. After an error, the next call retries."""
@@ -695,6 +715,21 @@ class LedgerEvidence:
             )
             self._tagged[name] = wanted
             self._policies.setdefault(name, set()).add((stable, candidate))
+
+
+def _format_review_request(question: GateQuery) -> str:
+    review = question.review
+    if not (review and review.needed and question.tally):
+        return ""
+    return ReviewRequest(
+        stable=question.stable,
+        candidate=question.candidate,
+        since=review.since,
+        rows=review.rows.value,
+        positive=question.tally.positive or "",
+        needed=review.needed,
+        offered=review.offered,
+    ).model_dump_json()
 
 
 def _refuse_metric(ledger: Ledger, name: str, question: GateQuery) -> Window:

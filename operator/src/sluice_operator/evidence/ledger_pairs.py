@@ -1,16 +1,20 @@
 """Reads the ledger's pair log for the gates that are judged on a tally."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import timedelta
 
 import numpy as np
 from sluice_core.api.scalars import format_duration
 from sluice_core.errors import SpecError
+from sluice_core.tally import ReviewRows
 from sluice_core.types import GateQuery, Window
+from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.pair_log import PairLogPage
-from sluice_ledger.queries import PairLogQuery
+from sluice_ledger.queries import PairLogQuery, ReviewedPairsQuery
 from sluice_ledger.retention import compute_needed_days
+from sluice_ledger.rollout_reviews import name_sample
 from sluice_ledger.score import parse_score
 from sluice_ledger.ticks import TICK_SECONDS
 
@@ -24,6 +28,7 @@ class PairLog:
     def __init__(self) -> None:
         self._pages: dict[tuple[PairLogQuery, bool], tuple[PairPage, PairLogPage]] = {}
         self._last: int | None = None
+        self._reviewed: dict[ReviewedPairsQuery, dict[str, PairLogPage]] = {}
 
     def read(self, ledger: Ledger, name: str, question: GateQuery) -> Window:
         """Return the window of one gate.
@@ -32,7 +37,7 @@ class PairLog:
             SpecError: The gate does not fit the models or the ledger's retention period.
         """
         assert question.tally
-        is_numeric = question.tally.is_numeric
+        is_numeric, positive = question.tally.is_numeric, question.tally.positive or ""
         marks: dict[int, str] = {}
 
         def read_page(cursor: int, since: int) -> PairPage:
@@ -52,9 +57,24 @@ class PairLog:
             marks.update(zip((cursor, found.cursor), found.marks, strict=True))
             return page
 
+        def read_drawn(rows: ReviewRows, since: int) -> PairPage | None:
+            query = ReviewedPairsQuery(
+                deployment=name,
+                stable=question.stable,
+                candidate=question.candidate,
+                since=since,
+                columns=question.by,
+            )
+            if query not in self._reviewed:
+                self._reviewed[query] = {}
+                with suppress(OutdatedServiceError):
+                    self._reviewed[query] = ledger.query(query).samples
+            found = self._reviewed[query].get(name_sample(question.stable, rows, positive))
+            return _to_arrays(found, is_numeric) if found else None
+
         if self._last is None:
             self._last = ledger.last_arrival()
-        return read_window(read_page, self._last, question, marks.__getitem__)
+        return read_window(read_page, self._last, question, marks.__getitem__, read_drawn)
 
 
 def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:

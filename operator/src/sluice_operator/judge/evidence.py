@@ -12,7 +12,7 @@ from sluice_kube.errors import SluiceError
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS
 from sluice_operator.judge.e_values import POINTS
-from sluice_operator.judge.pair_evidence import PairEvidence
+from sluice_operator.judge.pair_evidence import PairEvidence, ReviewEvidence
 from sluice_operator.judge.segment_evidence import ColumnEvidence
 
 _NOTHING = (0.0,) * POINTS
@@ -44,6 +44,7 @@ class Effect:
 
 
 _NO_REQUESTS = Arm(total=0, bad=0)
+_NO_REVIEW = ReviewEvidence()
 _NO_PAIRS = Pairs(worse=0, same=0, better=0)
 Spread = tuple[float, float, float, float]
 _NO_SPREAD: Spread = (0.0, 0.0, 0.0, 0.0)
@@ -162,6 +163,11 @@ class Evidence:
     def design_effect(self) -> float:
         """How many labelled rows are worth one independent row."""
         return self.paired.design_effect if self.paired else 1.0
+
+    @property
+    def review(self) -> ReviewEvidence:
+        """What reviewed rows have shown, which is nothing for a gate that cannot use them."""
+        return (self.paired and self.paired.review) or _NO_REVIEW
 
     def to_json(self) -> dict[str, Any]:
         """Return JSON values that preserve floats exactly."""

@@ -1,9 +1,12 @@
 """The state of a gate that is judged on a tally of paired predictions."""
 
+import operator
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import Annotated
 
-from sluice_core.tally import Tally
+from pydantic import Field
+from sluice_core.tally import ReviewRows, Tally
 
 MAX_GROUPS = 128
 """Classes that are judged separately. Each gets the same part of alpha."""
@@ -41,6 +44,33 @@ class LabelProblem(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ReviewEvidence:
+    """What reviewed rows have shown, and which ones the gate would need next."""
+
+    basis: ReviewRows | None = None
+    """The sample that the gate's verdict and figures rest on, or None for ordinary labels."""
+    is_label_free: bool = False
+    """Whether the gate is Safe even if the candidate is wrong in every disagreement."""
+    is_similar: bool = False
+    """Whether the predictions are so close that a guardrail need not wait for labels."""
+    weak_class: str | None = None
+    """A class that the candidate may have lost."""
+    random_labels: int = 0
+    """Labelled rows that represent all traffic, from any source."""
+    rows: ReviewRows = ReviewRows.RANDOM
+    labels: int = 0
+    skipped: int = 0
+    needed: int = 0
+    offered: int = 0
+    """See `ReviewedSample` and `ReviewQuery`."""
+
+    @property
+    def remaining(self) -> int:
+        """About how many more labels a verdict needs."""
+        return max(self.needed - self.labels, 1) if self.needed else 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PairEvidence:
     """The sums of the attempt, and what their latest evaluation found."""
 
@@ -62,3 +92,4 @@ class PairEvidence:
     """What the promotions that led to stable have lost, in the same unit."""
     design_effect: float = 1.0
     """How many labelled rows are worth one independent row, because they share their user."""
+    review: Annotated[ReviewEvidence | None, Field(exclude_if=operator.not_)] = None

@@ -92,7 +92,9 @@ def _list_segments(test: GateHypotheses, column: ColumnEvidence) -> Iterator[Seg
             share=share,
             labels=round(one.total.labels),
             stable=_compute_metric(test, one.total.stable_errors, one.total.stable_labels),
-            candidate=_compute_metric(test, one.total.errors, one.total.labels),
+            candidate=_compute_metric(test, one.total.errors, one.total.labels)
+            if one.total.stable_labels or test.comparison != PAIRED
+            else None,
             tolerance=tolerance,
             margin=margin,
             e_harm=one.e_harm,
@@ -132,6 +134,8 @@ def list_unjudged_columns(evidence: Evidence) -> list[Message]:
 
 def format_figures(test: GateHypotheses, segment: SegmentFinding) -> str:
     """Return the candidate's and stable's accuracy or mean error in a segment."""
+    if segment.labels and segment.candidate is None:
+        return format_count(segment.labels, "reviewed row")
     what = "accuracy" if test.kind == ACCURACY else describe_metric(test.kind)
     digits = ".1%" if test.counts_errors else ".4g"
     candidate, stable = (

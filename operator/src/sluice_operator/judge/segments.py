@@ -105,15 +105,7 @@ def recount_segments(
     After a correction, a segment that is now beyond its margin withdraws the gate's Safe verdict.
     """
     emptied = tuple(
-        replace(
-            column,
-            untagged=0,
-            segments=tuple(
-                SegmentEvidence(one.value, verdict=one.verdict, e_harm=one.e_harm)
-                for one in column.segments
-            ),
-        )
-        for column in before.segments
+        replace(column, untagged=0, segments=_empty_segments(column)) for column in before.segments
     )
     start = replace(before, segments=emptied, paired=after.paired)
     window = Window(gate="", segments=counts)
@@ -121,6 +113,31 @@ def recount_segments(
     if is_corrected and any(_has_lost_proof(test, column) for column in judged.segments):
         return judge_segments(test, replace(start, verdict=Verdict.INCONCLUSIVE), after, window)
     return judged
+
+
+def bound_column(
+    test: GateHypotheses,
+    before: Evidence,
+    column: ColumnEvidence,
+    worst: ColumnCounts,
+    best: ColumnCounts | None,
+) -> ColumnEvidence:
+    """Judge a column again, with the worst case for safety and the best case, if any, for harm."""
+    start = _empty_segments(column)
+    harms = {one.value: one.harm for one in _add_counts(test, start, best.segments if best else ())}
+    segments = tuple(
+        one._replace(harm=harms.get(one.value, LabelSums()))
+        for one in _add_counts(test, start, worst.segments)
+    )
+    judged = _judge(test, before, segments) if segments else ()
+    return replace(column, untagged=worst.untagged, segments=judged)
+
+
+def _empty_segments(column: ColumnEvidence) -> tuple[SegmentEvidence, ...]:
+    return tuple(
+        SegmentEvidence(one.value, verdict=one.verdict, e_harm=one.e_harm)
+        for one in column.segments
+    )
 
 
 def _has_lost_proof(test: GateHypotheses, column: ColumnEvidence) -> bool:

@@ -13,6 +13,7 @@ from sluice_operator.judge.pairs.findings import (
     estimate_pair_effect,
     summarize_pairs,
 )
+from sluice_operator.judge.pairs.review_findings import estimate_review_effect, summarize_review
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import describe_gaps, explain_harm
 from sluice_operator.judge.segments import get_overall_test
@@ -26,6 +27,7 @@ _NOTABLE_DESIGN_EFFECT = 2.0
 def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
     """Return the estimate and bounds. They need a search and are for display, not for verdicts."""
     find = estimate_pair_effect if test.kind in PAIRED_ONLY else choose_test(test).effect
+    find = estimate_review_effect if evidence.review.basis else find
     return find(get_overall_test(test, evidence), evidence)
 
 
@@ -34,6 +36,7 @@ def summarize(test: GateHypotheses, evidence: Evidence) -> str:
     has_no_counts = not (evidence.pairs.total or (evidence.worth and evidence.worth[0].count))
     is_tally = test.kind in PAIRED_ONLY or (evidence.paired and has_no_counts)
     describe = summarize_pairs if is_tally else choose_test(test).summary
+    describe = summarize_review if evidence.review.basis else describe
     return describe(get_overall_test(test, evidence), evidence)
 
 

@@ -1,14 +1,16 @@
 """Findings that stop a rollout without a rollback: trade-offs, suspicions and withdrawn proofs."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from sluice_core.api.gate import OnHarm
-from sluice_core.api.v1alpha1 import Gate, GateRole, OnInconclusive, Spec
+from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, OnInconclusive, Spec
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.hypothesis import ACCURACY
 from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.measures import MEASURES
+from sluice_operator.judge.pairs.review_update import ENOUGH_ROWS
 from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import (
@@ -16,6 +18,7 @@ from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
     find_enforced_gates,
+    find_objectives,
 )
 from sluice_operator.rollout.status import GateState, Status
 
@@ -68,10 +71,66 @@ def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
     """
     awaited = find_awaited_gates(spec, status)
     blocking = find_blocking(spec, status, awaited, status.step + 1)
+    if reviewed := _find_reviewed_gates(status, (*awaited, *find_objectives(spec))):
+        blocking = _add_unlabelled_gates(spec, status, blocking, reviewed)
     if not status.mirror:
         return blocking
     starved = () if blocking else _find_starved_gates(spec, status, awaited)
     return tuple(dict.fromkeys((*blocking, *find_concerns(spec, status), *starved)))
+
+
+def _find_reviewed_gates(status: Status, names: Iterable[str]) -> tuple[str, ...]:
+    """Return the gates that are Safe without ordinary labels."""
+    states = ((name, status.gates[name].deciding) for name in names if name in status.gates)
+    return tuple(
+        name
+        for name, state in states
+        if state.evidence.review.basis and state.evidence.verdict is Verdict.SAFE
+    )
+
+
+def find_excused_gates(spec: Spec, status: Status) -> tuple[str, ...]:
+    """Return the guardrails that need no labels beside a review, because the models are similar.
+
+    Of the gates that a step names, that applies only to a ClassRecall gate that pauses.
+    """
+    if not _find_reviewed_gates(status, (one.name for one in spec.gates if needs_proof(spec, one))):
+        return ()
+    return tuple(
+        gate.name
+        for gate in spec.gates
+        if gate.role is GateRole.GUARDRAIL
+        and (state := status.gates.get(gate.name))
+        and state.evidence.review.is_similar
+        and state.deciding.evidence.verdict is Verdict.INCONCLUSIVE
+        and not get_concern(gate, state)
+        and (
+            not needs_proof(spec, gate)
+            or (gate.metric is Metric.CLASS_RECALL and gate.on_harm is OnHarm.PAUSE)
+        )
+    )
+
+
+def _add_unlabelled_gates(
+    spec: Spec, status: Status, blocking: tuple[str, ...], reviewed: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Also wait for the guardrails to which ordinary labels would have given enough rows.
+
+    The reviewed gates then stay open too, so that the step's `onInconclusive` applies.
+    """
+    names = (
+        gate.name
+        for gate in find_enforced_gates(spec)
+        if can_tally(gate)
+        and MEASURES[gate.metric].needs_labels
+        and (state := status.gates.get(gate.name))
+        and state.evidence.review.random_labels < ENOUGH_ROWS
+    )
+    is_due = status.mirror or not set(reviewed).isdisjoint(find_awaited_gates(spec, status))
+    lacking = find_blocking(spec, status, names, status.step + 1) if is_due else ()
+    excused = find_excused_gates(spec, status)
+    left = tuple(name for name in dict.fromkeys((*blocking, *lacking)) if name not in excused)
+    return (*left, *reviewed[:1]) if left and set(left).isdisjoint(blocking) else left
 
 
 def _find_starved_gates(spec: Spec, status: Status, awaited: tuple[str, ...]) -> tuple[str, ...]:
@@ -92,7 +151,7 @@ def _has_only_worst_case_proof(state: GateState) -> bool:
     evidence, pairs = state.evidence, state.evidence.pairs
     if state.test.kind != ACCURACY or not evidence.paired or evidence.verdict is not Verdict.SAFE:
         return False
-    return pairs.worse + pairs.same + pairs.better < state.test.min_samples
+    return not evidence.review.basis and pairs.total < state.test.min_samples
 
 
 def accept_concerns(status: Status, concerns: Concerns) -> Status:

@@ -79,7 +79,8 @@ def has_news(old: GateState | None, new: GateState | None, window: Window) -> bo
         return window.tally is not None
     is_waiting = old.evidence.paired and old.evidence.paired.problem in _CHANGES_WITH_TIME
     has_matured = is_waiting and old.evidence.samples != new.evidence.samples
-    return bool(window.tally.cohorts or window.tally.is_partial or has_matured)
+    has_reviews = window.tally.review and window.tally.review.samples
+    return bool(window.tally.cohorts or window.tally.is_partial or has_matured or has_reviews)
 
 
 def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:

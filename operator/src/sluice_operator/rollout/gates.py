@@ -237,6 +237,8 @@ def format_unproven(status: Status, names: Iterable[str]) -> str:
 def _hint_evidence(state: GateState | None) -> str:
     if state is None:
         return ""
+    if state.evidence.verdict is Verdict.SAFE and state.evidence.review.basis:
+        return "Safe, but the models differ too much to leave the other gates without labels"
     if state.evidence.verdict is Verdict.SAFE:
         return f"needs more requests to rule out bursts of {state.test.max_burst} failures"
     hint = "needs new users, because each user counts once" if counts_users_once(state) else ""
@@ -275,7 +277,7 @@ def _hint_labels(state: GateState) -> str:
         return problem
     if (paired := state.evidence.paired) and paired.concern is Concern.SUSPECTED:
         return f"suspects harm or a trade-off; {summarize(state.test, state.evidence)}"
-    if state.evidence.samples:
+    if state.evidence.samples or state.evidence.review.labels:
         return describe_gaps(state.test, state.evidence, with_thin=False)
     if waiting := state.evidence.pairs.unlabelled:
         return (

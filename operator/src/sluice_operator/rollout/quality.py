@@ -9,17 +9,19 @@ from sluice_core.types import ModelComparison, Verdict
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.findings import describe_label_problem
 from sluice_operator.judge.pairs.measures import MEASURES
+from sluice_operator.judge.pairs.review_findings import ROW_NOUNS
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     find_harmed_segment,
     is_harmed_overall,
 )
 from sluice_operator.message import Message
-from sluice_operator.rollout.concerns import find_concerns, format_concerns
+from sluice_operator.rollout.concerns import find_concerns, find_excused_gates, format_concerns
 from sluice_operator.rollout.gates import (
     adapts_maturity,
     can_tally,
     find_enforced_gates,
+    find_unproven,
     get_gate_state,
     get_verdict,
 )
@@ -68,8 +70,26 @@ def assess_quality(
         text = f"gate {safe[0]} proved{bases[safe[0]]} that prediction quality is within its margin"
         text += _UNCHECKED if _assumes_random_labels(spec.gate(safe[0]), states[safe[0]]) else ""
         text += f", after a user accepted {', '.join(status.accepted)}" if status.accepted else ""
+        text += _describe_review(spec, status, states[safe[0]])
         return Message("QualitySafe", _add_gaps(text, [states[name] for name in safe], unknown))
     return _explain_no_verdict(states, unknown)
+
+
+def _describe_review(spec: Spec, status: Status, state: GateState) -> str:
+    """Return what a proof without ordinary labels rests on, and what it leaves unjudged."""
+    review = state.evidence.review
+    if review.basis is None:
+        return ""
+    text = f", from reviewed {ROW_NOUNS[review.basis]}s"
+    if review.is_label_free:
+        text = ", without labels, because the models almost never disagree"
+    excused = find_excused_gates(spec, status)
+    paired = (gate.name for gate in find_enforced_gates(spec) if can_tally(gate))
+    groups = {
+        "not judged on labels, because the models' outputs are similar": excused,
+        "no verdict from": [one for one in find_unproven(status, paired) if one not in excused],
+    }
+    return text + "".join(f"; {why}: {', '.join(names)}" for why, names in groups.items() if names)
 
 
 def _assumes_random_labels(gate: Gate, state: GateState) -> bool:
@@ -99,6 +119,8 @@ def _explain_no_verdict(states: dict[str, GateState], unknown: str) -> Message:
         fullest = max(states.values(), key=lambda state: state.evidence.samples)
         counts_positives = fullest.evidence.paired and MEASURES[fullest.test.kind].only_positives
         noun = "positive" if counts_positives else "labelled prediction"
+        if (review := fullest.evidence.review).basis:
+            samples, noun = review.labels, f"reviewed {ROW_NOUNS[review.rows]}"
         text = f"{_NOT_JUDGED}: no verdict after {format_count(samples, noun)}"
         text += f"; {DOMINANT_USER}" if is_dominated(fullest) else ""
         return Message("QualityInconclusive", _add_gaps(text, [fullest], unknown))

@@ -26,6 +26,7 @@ from sluice_operator.rollout.gates import (
     get_maturity,
 )
 from sluice_operator.rollout.objective import AMOUNT, CLASSIFY
+from sluice_operator.rollout.reviews import build_review_queries
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import (
     format_rollout_id,
@@ -52,6 +53,7 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
     only_copies = _is_only_mirrored(spec, status, judged)
     columns = {name: list_columns(state.evidence) for name, state in status.gates.items()}
     tagged = tuple(sorted({one for gate in spec.gates for one in columns.get(gate.name, ())}))
+    reviews = build_review_queries(spec, status)
     return tuple(
         GateQuery(
             gate=gate.name,
@@ -77,6 +79,7 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
             tagged=tagged if status.judged_revision else (),
             tally=build_tally_query(gate, status),
             since=since,
+            review=reviews.get(gate.name),
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,
         )

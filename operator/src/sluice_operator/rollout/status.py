@@ -188,7 +188,8 @@ class GateState:
             return True
         concern = live.paired.concern if live.paired else None
         is_contradicted = live.e_harm > SUSPICIOUS_E or concern not in _WITHOUT_LABELS
-        is_open = live.verdict is Verdict.INCONCLUSIVE and not is_contradicted
+        lacks_labels = live.verdict is Verdict.INCONCLUSIVE or live.review.is_label_free
+        is_open = lacks_labels and not is_contradicted
         return is_open and past.is_safe and bool(past.matches_live)
 
     @property

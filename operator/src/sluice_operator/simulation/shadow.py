@@ -9,8 +9,10 @@ from sluice_core.backtest import Backtest
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Window
 
+from sluice_operator.judge.e_values import BoolArray
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.objective import AMOUNT
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
@@ -68,6 +70,12 @@ class ShadowRollout:
         self.seconds += seconds
         self._world.now += timedelta(seconds=seconds)
         self._settle()
+
+    def review(self, most: int, skips: BoolArray | None = None) -> int:
+        """Label up to `most` rows of the review queue, and return how many were looked at."""
+        assert self._log
+        queries = build_queries(self.passes[-1].spec, self.status)
+        return sum(self._log.review(one, self.seconds, most, skips) for one in queries)
 
     def act(self, verb: ActionVerb) -> None:
         """Execute a user's action on the judged revision, or else on stable."""

@@ -10,6 +10,8 @@ from pydantic import Field
 
 Cohorts = Mapping[int, tuple[float, ...]]
 """Sums by cohort. A cohort holds the pairs that were predicted in one period."""
+Sums = Mapping[str, Mapping[str, tuple[float, ...]]]
+"""Sums by kind of group and by group."""
 
 
 class Unpaired(StrEnum):
@@ -57,6 +59,58 @@ class TallyQuery:
     """Whether stable's scores are cut so that it flags as many rows as the candidate."""
 
 
+class ReviewRows(StrEnum):
+    """The pairs from which the review queue draws at random."""
+
+    DISAGREEMENTS = "Disagreements"
+    FLAGGED = "Flagged"
+    """Either model predicted the class of interest."""
+    RANDOM = "Random"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReviewQuery:
+    """How a gate reads reviewed rows, and how many it requests."""
+
+    gain: tuple[float, float, float]
+    """The gate's `Gain` at its margin, which determines the worst label of a skipped row."""
+    rows: ReviewRows = ReviewRows.RANDOM
+    needed: int = 0
+    """The expected size of the whole sample. At most one gate requests rows at a time."""
+    offered: int = 0
+    """The part of it that may be drawn from the pairs so far."""
+    since: int = 0
+    """See `Tally.since`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReviewedSample:
+    """The rows that were drawn for review. The sums cover the first `size` of them."""
+
+    labels: int = 0
+    skipped: int = 0
+    """Unlabelled rows that the reviewers have passed."""
+    size: int = 0
+    design_effect: float = 1.0
+    census: Sums = field(default_factory=dict)
+    known: Sums = field(default_factory=dict)
+    """The losses of the labelled rows."""
+    bounds: tuple[Sums, ...] = ()
+    """The losses if the unlabelled rows have extreme labels, the worst first and the best last."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReviewTally:
+    """What a gate needs to decide from reviewed rows. `judge.pairs.review_sums` defines it."""
+
+    census: Sums = field(default_factory=dict)
+    """Sums over all pairs that need no label."""
+    samples: Mapping[ReviewRows, ReviewedSample] = field(default_factory=dict)
+    """A window has only those that changed, and they replace the earlier ones."""
+    only_class: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    """See `TallyQuery.only_positive_class`."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tally:
     """Sums over pairs, by the time of their prediction. `judge.pairs.table` defines the columns.
@@ -88,3 +142,5 @@ class Tally:
     """Whether these sums replace all earlier ones."""
     is_partial: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the source has further changes, so that the sums cannot be judged yet."""
+    review: Annotated[ReviewTally | None, Field(exclude_if=operator.not_)] = None
+    """Absent in backtests and in earlier records, which are judged without it."""

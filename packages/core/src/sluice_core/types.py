@@ -12,7 +12,7 @@ from pydantic import Field
 
 from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
-from sluice_core.tally import ModelObjective, Tally, TallyQuery, Unpaired
+from sluice_core.tally import ModelObjective, ReviewQuery, Tally, TallyQuery, Unpaired
 
 REGISTRY_PREFIX = "models:/"
 """The URI prefix of a version in the model registry."""
@@ -280,6 +280,10 @@ class GateQuery:
     """Accuracy on split traffic: count only the labels of this class."""
     positive: str | None = field(default=None, repr=False)
     """The class of interest, if the models have two classes."""
+    review: Annotated[ReviewQuery | None, Field(exclude_if=operator.not_)] = field(
+        default=None, repr=False
+    )
+    """Set if the gate can also be judged on rows from the review queue."""
 
     def no_data(self, error: str, *, away: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""

@@ -15,7 +15,7 @@ from sluice_ledger.errors import Refusal, RefusedError
 from sluice_ledger.monitoring import PAGE_ROWS
 from sluice_ledger.namespaces import NamespacedStore, qualify
 from sluice_ledger.prediction_log import PredictionPage, build_page
-from sluice_ledger.queries import Query, Result
+from sluice_ledger.queries import Query, Result, RolloutQueueQuery
 from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
 from sluice_ledger.snapshot import Snapshot
@@ -78,9 +78,16 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         """See `Ledger.query`."""
         if query.needs_current_tick:
             self._advance_tick()
-        query = replace(query, deployment=self._find_key(query.deployment))
+        if isinstance(query, RolloutQueueQuery) and query.draws:
+            self._draw_reviews(query.deployment)
+        may_claim = not isinstance(query, RolloutQueueQuery)
+        query = replace(query, deployment=self._find_key(query.deployment, may_claim=may_claim))
         with self._snapshot() as snapshot:
             return query.evaluate(snapshot)
+
+    @abstractmethod
+    def _draw_reviews(self, name: str) -> None:
+        """Draw the rows that a deployment's `ReviewRequest` lacks."""
 
     def read_predictions(self, deployment: str, cursor: int) -> PredictionPage:
         """See `Ledger.read_predictions`."""

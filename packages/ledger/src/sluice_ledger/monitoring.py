@@ -63,6 +63,10 @@ class DocumentKind(StrEnum):
     """How long a gate waits for labels or events. Named by gate and written by the operator."""
     BACKTEST = "backtest"
     """A candidate's latest backtest, named by its digest, or the list of submissions."""
+    REVIEW_REQUEST = "review-request"
+    """The labels that a rollout needs. There is one per deployment, written by the operator."""
+    REVIEW_DRAWS = "review-draws"
+    """The pairs that were drawn for review. Named by candidate and written by the ledger."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,6 +122,8 @@ class ReviewReason(StrEnum):
     UNSURE = "unsure"
     UNUSUAL = "unusual"
     RANDOM = "random"
+    ROLLOUT = "rollout"
+    """Drawn to decide a rollout. Such a row has no prediction; see `rollout_reviews`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

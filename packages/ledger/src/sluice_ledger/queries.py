@@ -39,6 +39,12 @@ from sluice_ledger.records import (
     ScoreDeciles,
     WorthOutcomes,
 )
+from sluice_ledger.rollout_reviews import (
+    ReviewedPairs,
+    RolloutQueue,
+    read_queue,
+    read_reviewed_pairs,
+)
 from sluice_ledger.score import MAX_EDGES, compute_deciles
 from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
 from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
@@ -253,6 +259,34 @@ class PairLogQuery(OfPairs[PairLogPage], name="pair-log"):
     @override
     def evaluate(self, snapshot: Snapshot) -> PairLogPage:
         return read_page(snapshot, self._build_values())
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReviewedPairsQuery(Query[ReviewedPairs], name="reviewed-pairs"):
+    """Read the pairs that were drawn for review, with the reviewers' labels."""
+
+    stable: Name
+    candidate: Name
+    since: Cursor
+    columns: Columns = ()
+    """See `PairLogQuery` for both."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> ReviewedPairs:
+        return read_reviewed_pairs(snapshot, self.to_dict())
+
+
+@dataclass(frozen=True, kw_only=True)
+class RolloutQueueQuery(Query[RolloutQueue], name="rollout-queue"):
+    """Read a page of the rows that decide a rollout, with their inputs and without predictions."""
+
+    cursor: Cursor = 0
+    draws: bool = False
+    """Whether to draw the rows that the request still lacks first."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> RolloutQueue:
+        return read_queue(snapshot, self.deployment, self.cursor)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -59,7 +59,9 @@ ORDER BY sequence LIMIT :most
 """
 LABELLED_ANSWERS = """
 SELECT sequence, prediction, confidence, label, at, segments, (
-    SELECT reason <> 'random' AND (inputs IS NOT NULL OR labelled_by <> '') FROM review
+    SELECT CASE WHEN reason = 'rollout' THEN inputs IS NOT NULL AND label IS NULL
+        ELSE reason <> 'random' AND (inputs IS NOT NULL OR labelled_by <> '') END
+    FROM review
     WHERE review.request_id = answer.request_id AND review.row_index = answer.row_index
       AND review.deployment = answer.deployment
 )
@@ -68,7 +70,7 @@ WHERE deployment = :deployment AND revision = :revision AND sequence > :cursor
 ORDER BY sequence LIMIT :most
 """
 
-_GET_DOCUMENT = """
+GET_DOCUMENT = """
 SELECT body, version FROM document WHERE kind = :kind AND deployment = :deployment AND name = :name
 """
 _PUT_DOCUMENT = """
@@ -91,16 +93,19 @@ _DELETE_DOCUMENT = """
 DELETE FROM document WHERE kind = :kind AND deployment = :deployment AND name = :name
 """
 
-_REVIEW_COLUMNS = """
+REVIEW_COLUMNS = """
 request_id, row_index, deployment, revision, inputs, prediction, confidence, reason, at, label,
 labelled_by
 """
 WAITING_REVIEWS = """
 SELECT {columns} FROM review
-WHERE deployment = :deployment AND sequence > :cursor AND inputs IS NOT NULL AND label IS NULL
+WHERE deployment = :deployment AND sequence > :cursor AND inputs IS NOT NULL
+  AND label IS NULL AND reason <> 'rollout'
 ORDER BY sequence LIMIT :most
 """
-LABELLED_REVIEWS = WAITING_REVIEWS.replace("label IS NULL", "label IS NOT NULL")
+LABELLED_REVIEWS = WAITING_REVIEWS.replace(
+    "label IS NULL AND reason <> 'rollout'", "label IS NOT NULL"
+)
 _EVICT_REVIEWS = """
 UPDATE review SET inputs = NULL
 WHERE deployment = :deployment AND reason = :reason AND inputs IS NOT NULL AND label IS NULL
@@ -186,7 +191,7 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         """See `MonitoringStore.get_document`."""
         values = self._locate(key)
         with self._begin_read() as execute:
-            rows = execute(_GET_DOCUMENT, values)
+            rows = execute(GET_DOCUMENT, values)
         return next((Document(body=body, version=version) for body, version in rows), None)
 
     def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
@@ -233,8 +238,8 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         deployment = self._find_key(deployment, may_claim=False)
         asked = {"deployment": deployment, "cursor": cursor}
         with self._begin_read() as execute:
-            found, last, has_more = read_page(execute, query, _REVIEW_COLUMNS, asked)
-            rows = [_to_review(one, self._namespace) for one in found]
+            found, last, has_more = read_page(execute, query, REVIEW_COLUMNS, asked)
+            rows = [to_review(one, self._namespace) for one in found]
             revisions = {one.revision for one in rows}
             parsers = {one: self._find_parser(execute, deployment, one) for one in revisions}
         spelled = tuple(_spell_review(one, parsers[one.revision]) for one in rows)
@@ -273,7 +278,8 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         """Return a revision's label parser, or None if it has not declared its classes."""
 
 
-def _to_review(row: Sequence[Any], namespace: str) -> ReviewRow:
+def to_review(row: Sequence[Any], namespace: str) -> ReviewRow:
+    """Return the row that `REVIEW_COLUMNS` selects."""
     values = {field.name: value for field, value in zip(fields(ReviewRow), row, strict=True)}
     values["reason"] = ReviewReason(values["reason"])
     return unqualify(namespace, ReviewRow(**values), "request_id", "deployment")

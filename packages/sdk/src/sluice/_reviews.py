@@ -25,8 +25,11 @@ class Reviews(ClientBase):
     def reviews(self, name: str, *, labelled: bool = False) -> "pd.DataFrame":
         """Return the predictions that were selected for review, newest first.
 
-        To label them, call `label(rows.request_id, labels, row=rows.row, by="NAME")`. Training uses
-        only labels that have `by`.
+        To label them, call `label(rows.request_id, labels, row=rows.row, by="NAME")`. Training and
+        rollouts use only labels that have `by`.
+
+        During a shadow, these are the rows that decide the rollout, in the order in which to label
+        them and without predictions. `attrs["remaining"]` is then about how many labels it needs.
 
         Args:
             name: The name of the deployment.
@@ -39,7 +42,11 @@ class Reviews(ClientBase):
         from sluice.services.labels.ledger_frames import tabulate_reviews
 
         with self._open_queue(name) as queue:
-            return tabulate_reviews(queue.read(name, labelled=labelled))
+            rows = tabulate_reviews(queue.read(name, labelled=labelled))
+        if queue.rollout:
+            rows.attrs["remaining"] = queue.rollout.remaining
+        _warn_without_inputs(queue)
+        return rows
 
     @public
     def export_reviews(self, name: str, path: PathLike, *, limit: int | None = None) -> Path:
@@ -61,6 +68,7 @@ class Reviews(ClientBase):
         file = make_absolute(path)
         with self._open_queue(name) as queue, blame_file():
             export_rows(queue, name, file, limit or 0)
+        _warn_without_inputs(queue)
         return file
 
     @public
@@ -104,3 +112,10 @@ class Reviews(ClientBase):
             if name:
                 warn_if_not_deployed(self._target, name)
             yield ReviewQueue(ledger, self._target)
+
+
+def _warn_without_inputs(queue: "ReviewQueue") -> None:
+    from sluice.services.messages.notices import warn
+
+    if queue.rollout and not queue.rollout.has_inputs:
+        warn(queue.rollout.describe())

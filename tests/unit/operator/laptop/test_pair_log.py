@@ -9,11 +9,13 @@ import numpy as np
 import pytest
 from sluice.services.history.explain import format_outcome
 from sluice.services.history.source import _attempt_from_home
+from sluice.services.review.queue import ReviewQueue
 from sluice.services.rollouts.view import build_view
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
 from sluice_core.tally import Tally, TallyQuery
 from sluice_core.types import ActionVerb, GateQuery, ModelComparison
+from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.judge.pairs import table
 from sluice_operator.laptop.controller import Controller
@@ -54,7 +56,9 @@ def laptop(tmp_path, ledger):
         def restart(self):
             clients = replace(
                 self.world.clients,
-                evidence=LedgerEvidence(lambda: ledger),
+                evidence=EvidenceByMetric(
+                    dict.fromkeys(LedgerEvidence.METRICS, LedgerEvidence(lambda: ledger))
+                ),
                 compare_models=lambda *_: ModelComparison(task="Classification", objective=DETECT),
                 builtin_metrics=frozenset(TALLY_METRICS),
             )
@@ -206,3 +210,25 @@ def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):
     status = laptop.run(3).status
     assert "gate canary-recall" in status.pause.message
     assert status.gates["canary-quality"].evidence.samples == 0
+
+
+def test_reviews_decide_through_restarts_and_their_corrections_overturn_it(laptop, ledger):
+    def review(rows, labels):
+        ledger.append_labels(
+            truth(one.request_id, str(labels[int(one.request_id[1:])]), by="ann", correction=True)
+            for one in rows
+        )
+        laptop.run(2).restart()
+
+    start(laptop, DETECTION)
+    predict(ledger, pairs := binary(noise=0.3))
+    laptop.run(3)
+    rows = ReviewQueue(ledger).read(NAME)
+    review(rows[:20], pairs.labels)
+    review(rows[20:], pairs.labels)
+    laptop.until(Phase.HEALTHY).run(1)
+    assert (find_quality(laptop), ReviewQueue(ledger).read(NAME)) == ("QualitySafe", [])
+    review(rows, np.where(pairs.predictions[1] == "1", "0", "1"))
+    laptop.run(2)
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))

@@ -13,6 +13,7 @@ from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import LabelProblem, PairEvidence
 from sluice_operator.judge.pairs import table
 from sluice_operator.judge.pairs.measure import Figure
+from sluice_operator.judge.pairs.review_findings import list_review_figures
 from sluice_operator.judge.pairs.sample import UsableTally
 from sluice_operator.judge.pairs.unpaired import UNPAIRED_TEXTS
 from sluice_operator.message import Message
@@ -47,6 +48,8 @@ def list_pair_figures(test: GateHypotheses, evidence: Evidence) -> list[Figure]:
     """Return both models' values, or nothing if the gate has no usable pairs."""
     if evidence.paired is None:
         return []
+    if evidence.review.basis:
+        return list_review_figures(test, evidence)
     usable = _read(test, evidence)
     measure, sample = usable.measure, usable.sample
     count = (sample.losses if measure.needs_labels else sample.values)[0]
@@ -71,10 +74,10 @@ def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
 
 def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
     """Return why an undecided gate cannot use all of its labels, with the remedy, or ""."""
-    if evidence.unpaired:
+    if evidence.unpaired and not evidence.review.basis:
         return Message(evidence.unpaired.value, UNPAIRED_TEXTS[evidence.unpaired])
     paired = evidence.paired
-    is_open = evidence.verdict is Verdict.INCONCLUSIVE
+    is_open = evidence.verdict is Verdict.INCONCLUSIVE and not evidence.review.basis
     if not (paired and paired.problem and is_open) or describe_mismatch(test, evidence):
         return ""
     usable = _read(test, evidence)

@@ -2,6 +2,7 @@
 
 import numpy as np
 from sluice_core.api.gate import Gate
+from sluice_core.tally import ReviewRows
 from sluice_core.text import format_count
 from typing_extensions import override
 
@@ -42,6 +43,8 @@ class _ScoreLoss(Measure):
 class Accuracy(Measure):
     """A wrong class loses 1. The margin is a difference."""
 
+    deciding_rows = ReviewRows.DISAGREEMENTS
+
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:
         return np.asarray(rows.page.predictions != labels)
@@ -63,6 +66,7 @@ class Accuracy(Measure):
 class Cost(Measure):
     """A false positive or false negative loses its cost."""
 
+    deciding_rows = ReviewRows.FLAGGED
     needs_positive = True
 
     @override
@@ -88,6 +92,11 @@ class BrierScore(_ScoreLoss):
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
         return np.square(rows.probabilities - rows.mark(labels))
+
+    @override
+    def compute_similarity(self, rows: PairRows) -> FloatArray:
+        stable, candidate = rows.probabilities
+        return np.stack((np.square(candidate - stable), stable * (1 - stable)))
 
 
 class LogLoss(_ScoreLoss):
@@ -151,6 +160,17 @@ class Ranking(Measure):
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
         return self.compute_values(rows)
+
+    @override
+    def compute_similarity(self, rows: PairRows) -> FloatArray:
+        """Treat stable's ranking as perfect, so that its calibration does not matter.
+
+        If half of the rows are positive, the loss of AUC is then about half of 1 minus Spearman's
+        correlation. Weights by score stress the top ranks, where rare positives are.
+        """
+        stable, candidate = self.compute_values(rows)
+        weights = rows.probabilities[0]
+        return np.stack((3 * weights * np.square(candidate - stable), weights))
 
     @override
     def build_gain(self, test: GateHypotheses, sample: Sample, limit: float) -> Gain:

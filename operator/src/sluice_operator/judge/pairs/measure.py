@@ -8,6 +8,7 @@ from typing import ClassVar, NamedTuple
 
 import numpy as np
 from sluice_core.api.gate import Gate
+from sluice_core.tally import ReviewRows
 from sluice_core.text import format_count
 from sluice_core.types import KpiSums
 
@@ -99,6 +100,8 @@ class Measure(ABC):
     by_class: ClassVar[bool] = False
     needs_labels: ClassVar[bool] = True
     highest: ClassVar[float | None] = None
+    deciding_rows: ClassVar[ReviewRows] = ReviewRows.RANDOM
+    """No label of any other row can count against the candidate."""
 
     @abstractmethod
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:
@@ -106,6 +109,13 @@ class Measure(ABC):
 
     def compute_values(self, rows: PairRows) -> FloatArray | BoolArray | None:
         """Return a value of both models for each row that needs no label, if the test uses one."""
+        return None
+
+    def compute_similarity(self, rows: PairRows) -> FloatArray | None:
+        """Return a loss and a scale for each row, assuming that stable's probabilities are true.
+
+        The ratio of their sums is in the unit of the margin.
+        """
         return None
 
     def find_highest(self, gate: Gate) -> float | None:

@@ -10,18 +10,29 @@ from typing import NamedTuple
 import numpy as np
 from pydantic import TypeAdapter, ValidationError
 from sluice_core.errors import SpecError
-from sluice_core.tally import Tally, TallyQuery
+from sluice_core.tally import ReviewedSample, ReviewRows, ReviewTally, Tally, TallyQuery
 from sluice_core.types import GateQuery, Window
 
 from sluice_operator.judge.e_values import FloatArray
+from sluice_operator.judge.error_gain import Gain
 from sluice_operator.judge.pairs.measures import MEASURES
-from sluice_operator.judge.pairs.rows import PairPage, PairRows, Reference, Values, build_reference
+from sluice_operator.judge.pairs.review_sums import find_deciding_rows, sum_sample, take_census
+from sluice_operator.judge.pairs.rows import (
+    PairPage,
+    PairRows,
+    Reference,
+    Values,
+    build_reference,
+    is_present,
+)
 from sluice_operator.judge.pairs.table import add_tallies, tally_page
 
 ReadPage = Callable[[int, int], PairPage]
 """Returns the changes after a position, for the pairs that were predicted after a second one."""
 FindMark = Callable[[int], str]
 """Identifies the log up to the start or end of a page that was read. Empty if that is unknown."""
+ReadDrawn = Callable[[ReviewRows, int], PairPage | None]
+"""Returns the rows drawn for review in the attempt that began at a position, in their order."""
 MAX_PAGES = 5
 """Pages per window, which limits the duration of a pass."""
 REFERENCE_PAIRS, CUT_PAIRS = 2**11, 2**16
@@ -41,13 +52,19 @@ class _Cursor(NamedTuple):
     reference: Reference = Reference()
     mark: str = ""
     """The log's mark at `position`."""
+    reviews: int | None = None
+    """A checksum of the reviewed labels, or None if the tally has no census."""
 
 
 _CURSOR = TypeAdapter(_Cursor)
 
 
 def read_window(
-    read: ReadPage, last: int, query: GateQuery, find_mark: FindMark = lambda _: ""
+    read: ReadPage,
+    last: int,
+    query: GateQuery,
+    find_mark: FindMark = lambda _: "",
+    read_drawn: ReadDrawn = lambda *_: None,
 ) -> Window:
     """Return the changes since the query's cursor, given the log's last position.
 
@@ -72,23 +89,65 @@ def read_window(
         is_numeric=query.tally.is_numeric,
         matches_flags=query.tally.matches_flags,
         is_recount=not cursor.pairs,
+        review=_start_review(query, cursor),
     )
     for page in pages:
         if cursor.reference.pairs and len(page.times):
             rows = PairRows(page, query.tally, cursor.reference)
             more = tally_page(MEASURES[query.metric], rows, cursor.first, tally)
+            if tally.review:
+                is_new = page.is_new & (page.times >= cursor.first)
+                census = take_census(MEASURES[query.metric], rows, is_new) if is_new.any() else {}
+                more = replace(more, review=replace(tally.review, census=census))
             tally = add_tallies(tally, more)
+    reviews = None
+    if tally.review:
+        samples, reviews = _read_samples(read_drawn, query, cursor)
+        tally = replace(tally, review=replace(tally.review, samples=samples))
     later = cursor._replace(
         position=pages[-1].cursor,
         newest=tally.newest,
         pairs=cursor.pairs + _count_pairs(pages),
         mark=find_mark(pages[-1].cursor),
+        reviews=reviews,
     )
     return Window(
         gate=query.gate,
         cursor=_CURSOR.dump_json(later).decode(),
         tally=replace(tally, is_partial=pages[-1].has_more),
     )
+
+
+def _start_review(query: GateQuery, cursor: _Cursor) -> ReviewTally | None:
+    """Return None unless the census can cover all pairs."""
+    assert query.tally
+    if query.review is None or (cursor.pairs and cursor.reviews is None):
+        return None
+    return ReviewTally(only_class=query.tally.positive if query.tally.only_positive_class else None)
+
+
+def _read_samples(
+    read: ReadDrawn, query: GateQuery, cursor: _Cursor
+) -> tuple[dict[ReviewRows, ReviewedSample], int]:
+    """Return the reviewed samples if their labels have changed, and the checksum of those."""
+    assert query.tally
+    assert query.review
+    measure, gain = MEASURES[query.metric], Gain(*query.review.gain)
+    kinds = {
+        find_deciding_rows(measure, matches_flags=query.tally.matches_flags),
+        ReviewRows.RANDOM,
+    }
+    pages = {
+        kind: page
+        for kind in (sorted(kinds) if cursor.reference.pairs else ())
+        if (page := read(kind, cursor.since)) and is_present(page.labels).any()
+    }
+    checksum = zlib.crc32("".join(repr(page.labels.tolist()) for page in pages.values()).encode())
+    return {
+        kind: sum_sample(measure, PairRows(page, query.tally, cursor.reference), gain)
+        for kind, page in pages.items()
+        if checksum != cursor.reviews
+    }, checksum
 
 
 def _parse_cursor(query: GateQuery, last: int) -> _Cursor:

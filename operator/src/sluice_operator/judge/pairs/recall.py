@@ -5,6 +5,7 @@ from math import inf, log
 from typing import NamedTuple
 
 import numpy as np
+from sluice_core.tally import ReviewRows
 from sluice_core.text import format_count, to_one_line
 from typing_extensions import override
 
@@ -32,7 +33,7 @@ _LEAST_FLAG_MARGIN = 0.05
 """Flagged rows may vary by this much even if the gate allows no loss of recall."""
 SLACK = 0.05
 """Recall that a class may lose in addition, so that one that stable barely finds cannot decide."""
-_FOUND_SHARE, _FOUND_RECALL = 0.001, 0.2
+FOUND_SHARE, _FOUND_RECALL = 0.001, 0.2
 """A class needs a proof of safety if stable finds this share of all labels, and of the class."""
 
 
@@ -64,6 +65,7 @@ class Detection(Accuracy):
     """
 
     needs_positive = only_positives = True
+    deciding_rows = ReviewRows.FLAGGED
 
     @override
     def compute_values(self, rows: PairRows) -> FloatArray | BoolArray:
@@ -183,7 +185,7 @@ class ClassRecall(Accuracy):
         counts, found = moments[:, 0], _count_hits(moments)[:, 0]
         is_found = found >= _FOUND_RECALL * counts
         is_suspected = is_found & (found > 1) & (within.sums(moments)[0] < 0)
-        needed = is_suspected | (is_found & (found >= _FOUND_SHARE * counts.sum()))
+        needed = is_suspected | (is_found & (found >= FOUND_SHARE * counts.sum()))
         log_safe = min(bet_on_errors(moments, within)[needed].tolist(), default=0.0)
         return Proof(log_harm, log_safe, Concern.SUSPECTED if is_suspected.any() else None)
 

@@ -29,7 +29,7 @@ class UsableTally:
     ) -> None:
         """A tally that lacks some of its cohorts needs the design effects of the whole one."""
         self.measure = MEASURES[test.kind]
-        self._tally = tally
+        self.tally = tally
         count = tally.newest // table.find_cohort_length(tally.newest) + 1
         self.sums = table.to_matrix(tally.cohorts, count)
         self.total: FloatArray = self.sums.sum(axis=0)
@@ -53,7 +53,7 @@ class UsableTally:
 
     def _estimate_effects(self, test: GateHypotheses) -> tuple[float, float]:
         """Return the design effects of the losses and of the values, in all cohorts."""
-        buckets = np.array(list(self._tally.users.values()))
+        buckets = np.array(list(self.tally.users.values()))
         losses, values = self.total[table.LOSSES], self.total[table.VALUES]
         whole = Sample(cohorts=losses[None], values=values, rows=_count_rows(self.sums))
         gain = self.measure.build_gain(test, whole, test.margin)
@@ -84,7 +84,7 @@ class UsableTally:
         weights[np.logical_or.reduceat(is_spoiled, starts), 1:] = 0.0
         return {
             name: (table.to_matrix(cohorts, *weights.shape) * weights).sum(axis=0)
-            for name, cohorts in self._tally.groups.get(column, {}).items()
+            for name, cohorts in self.tally.groups.get(column, {}).items()
         }
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from operator import add
 
 import numpy as np
-from sluice_core.tally import Cohorts, Tally
+from sluice_core.tally import Cohorts, ReviewTally, Tally
 
 from sluice_operator.judge.e_values import BoolArray, FloatArray
 from sluice_operator.judge.pair_evidence import MAX_GROUPS
@@ -82,6 +82,26 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         correction_delay=max(before.correction_delay, more.correction_delay),
         outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
         is_recount=before.is_recount,
+        review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
+    )
+
+
+def _add_reviews(before: ReviewTally, more: ReviewTally) -> ReviewTally:
+    """Add the censuses. As in the pair log, an erasure takes no label away."""
+    census = {kind: dict(groups) for kind, groups in before.census.items()}
+    for kind, groups in more.census.items():
+        known = census.setdefault(kind, {})
+        for name, sums in sorted(groups.items(), key=lambda one: (-sum(one[1]), one[0])):
+            key = name if name in known or len(known) < MAX_GROUPS else OTHER
+            known[key] = tuple(map(add, known[key], sums)) if key in known else sums
+    samples = dict(before.samples)
+    for rows, sample in more.samples.items():
+        if sample.labels >= samples.get(rows, sample).labels:
+            samples[rows] = sample
+    return replace(
+        more,
+        census={kind: dict(sorted(census[kind].items())) for kind in sorted(census)},
+        samples=dict(sorted(samples.items())),
     )
 
 
@@ -127,12 +147,12 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     sums = np.zeros((WIDTH, len(cohorts)))
     sums[PAIRS], sums[STRATA] = is_new, strata & is_new
     if values is not None:
-        sums[VALUES] = _compute_moments(values, is_new)
+        sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = is_marked if measure.only_positives else is_labelled
-        losses = sign * _compute_moments(measure.compute_losses(rows, labels), is_counted)
+        losses = sign * compute_moments(measure.compute_losses(rows, labels), is_counted)
         sums[LOSSES] += losses
         sums[LABELLED_STRATA] += sign * (strata & is_labelled)
         sums[LABELLED:RECEIVED] += sign * np.stack(
@@ -140,14 +160,14 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         )
         if measure.by_class:
             names = np.where(is_marked, labels, "") if rows.query.only_positive_class else labels
-            more = _sum_groups(names, cohorts, np.vstack((losses[0], losses)))
+            more = sum_groups(names, cohorts, np.vstack((losses[0], losses)))
             classes = _add_groups(classes, more, 1)
     is_correction = is_present(page.previous_labels) & is_kept
     sums[RECEIVED] = is_present(page.labels) & is_kept & ~is_correction
     sums[CORRECTED] = is_correction
     sums[DELAY:] = np.maximum(sums[MARKED:RECEIVED], 0) * page.delays
     grouped = np.vstack((sums[PAIRS], sums[LOSSES]))
-    groups = {name: _sum_groups(one, cohorts, grouped) for name, one in page.segments.items()}
+    groups = {name: sum_groups(one, cohorts, grouped) for name, one in page.segments.items()}
     return replace(
         base,
         newest=newest,
@@ -181,7 +201,8 @@ def _list_states(rows: PairRows, is_kept: BoolArray) -> Iterator[tuple[float, Va
             yield sign, labels, is_labelled
 
 
-def _compute_moments(values: FloatArray | BoolArray, is_counted: BoolArray) -> FloatArray:
+def compute_moments(values: FloatArray | BoolArray, is_counted: BoolArray) -> FloatArray:
+    """Return what each row adds to the moments of `wealth`."""
     stable, candidate = np.where(is_counted, values, 0.0)
     return np.stack((is_counted, stable, candidate, stable**2, candidate**2, stable * candidate))
 
@@ -197,7 +218,8 @@ def _sum_by(keys: Places, sums: FloatArray) -> Cohorts:
     }
 
 
-def _sum_groups(names: Values, cohorts: Places, sums: FloatArray) -> Mapping[str, Cohorts]:
+def sum_groups(names: Values, cohorts: Places, sums: FloatArray) -> Mapping[str, Cohorts]:
+    """Sum the columns of `sums` by name and cohort. Those with an empty name are left out."""
     known, given = dict[str, int](), names.tolist()
     place = {one: known.setdefault(one[:_NAME_LENGTH], len(known)) for one in dict.fromkeys(given)}
     places = np.fromiter(map(place.__getitem__, given), np.intp, len(given))

@@ -21,6 +21,7 @@ from sluice_operator.judge.pair_evidence import Concern, LabelProblem, PairEvide
 from sluice_operator.judge.pairs import table
 from sluice_operator.judge.pairs.losses import Accuracy
 from sluice_operator.judge.pairs.measure import Proof, split_moments
+from sluice_operator.judge.pairs.review_update import judge_reviews
 from sluice_operator.judge.pairs.sample import UsableTally
 from sluice_operator.judge.pairs.selection import are_selective
 from sluice_operator.judge.pairs.wealth import bet_on_errors
@@ -42,12 +43,21 @@ def update_pairs(
     if more.is_partial:
         return replace(before, paired=paired)
     usable = UsableTally(test, tally, earlier_loss)
+    is_reviewed = before.review.basis and before.verdict is Verdict.SAFE
+    start = replace(before, verdict=Verdict.INCONCLUSIVE) if is_reviewed else before
+    after = _judge_labels(test, start, replace(paired, review=None), usable)
+    return judge_reviews(test, before, after, usable) if tally.review else after
+
+
+def _judge_labels(
+    test: GateHypotheses, before: Evidence, paired: PairEvidence, usable: UsableTally
+) -> Evidence:
     overall = get_overall_test(test, before)
     proof, samples = _prove(overall, usable)
     safe_samples = samples
-    if old.safe_after is not None:
-        rest = table.drop_until(tally, old.safe_after)
-        later = UsableTally(test, rest, earlier_loss, usable.effects)
+    if paired.safe_after is not None:
+        rest = table.drop_until(usable.tally, paired.safe_after)
+        later = UsableTally(test, rest, paired.earlier_loss, usable.effects)
         (_, log_safe, _), safe_samples = _prove(overall, later)
         proof = proof._replace(log_safe=log_safe)
     e_harm, e_safe = (exp(min(one, log(GREATEST_E))) for one in proof[:2])

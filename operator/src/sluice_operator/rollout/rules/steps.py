@@ -11,6 +11,7 @@ from sluice_core.backtest import WAITING
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, ServingStatus, Verdict
 
+from sluice_operator.judge.pairs.review_findings import describe_need
 from sluice_operator.message import Message
 from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.concerns import find_open_gates
@@ -20,6 +21,7 @@ from sluice_operator.rollout.gates import (
     find_time_limit,
     format_unproven,
 )
+from sluice_operator.rollout.reviews import find_requesting_gate
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
     RuleResult,
@@ -217,7 +219,10 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
     gates, limit = format_unproven(status, missing), find_time_limit(spec, analysis)
     if spent < limit:
         left = limit - spent
-        text = f"Waiting for a verdict from {gates}; {format_time_left(left)} left"
+        text = f"Waiting for a verdict from {gates}"
+        if name := find_requesting_gate(spec, status):
+            text += f"; to decide by review, {describe_need(status.gates[name].evidence.review)}"
+        text += f"; {format_time_left(left)} left"
         message = Message("WaitingForGates", text, seconds=left.total_seconds(), detail=gates)
         return stay(status, message)
     text = f"No verdict within {format_duration(limit)} from {gates}"

@@ -24,7 +24,7 @@ ByOption = Annotated[
     str, typer.Option("--by", help="name of the labeller", show_default="your login name")
 ]
 LimitOption = Annotated[
-    int, typer.Option("--limit", min=0, help="use only the newest N rows; 0 for all")
+    int, typer.Option("--limit", min=0, help="use only the first N rows; 0 for all")
 ]
 
 
@@ -41,7 +41,11 @@ def list_rows(
     output: OutputOption = Output.TEXT,
     ledger: LedgerOption = None,
 ) -> None:
-    """List the rows that are waiting for a label, newest first."""
+    """List the rows that are waiting for a label.
+
+    During a shadow, these are the rows that decide the rollout, in the order in which to label them
+    and without predictions. Other rows are listed newest first.
+    """
     from rich.table import Table
     from rich.text import Text
     from sluice.services.review.listing import Listing
@@ -84,7 +88,7 @@ def label(
         by, waiting, saved = by.strip() or find_login(), len(queue.read(name)), set[str]()
         with suppress(KeyboardInterrupt), serve_labelling(queue, name, by, port, saved.add) as url:
             rows = "1 row" if waiting == 1 else f"{waiting:,} rows"
-            print_text(f"{rows} to label; open {url} (press Ctrl-C to stop)")
+            print_text(queue.add_need(f"{rows} to label; open {url} (press Ctrl-C to stop)"))
             wait_for_interrupt()
     print_text("1 label submitted" if len(saved) == 1 else f"{len(saved):,} labels submitted")
 

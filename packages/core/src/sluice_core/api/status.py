@@ -207,7 +207,25 @@ class GateWait(StatusModel):
     timeout_seconds: Count = 0
     """How long after `step.since` the step times out."""
     code: Word = ""
-    """A special need or obstacle: Users, Bursts, LivePairs, DominantUser or LabelMismatch."""
+    """A special need or obstacle: Users, Bursts, OtherGates,
+    LivePairs, DominantUser or LabelMismatch."""
+
+
+class GateReview(StatusModel):
+    """How a gate uses the review queue."""
+
+    rows: Word = ""
+    """What the queue draws from: Disagreements, Flagged or Random."""
+    labels: Count = 0
+    """Rows of that kind that reviewers have labelled."""
+    skipped: Count = 0
+    """Rows that they have skipped, which count as the worst case."""
+    remaining: Count = 0
+    """About how many more labels a verdict needs, if the queue requests them for this gate."""
+    basis: Word = ""
+    """Reviews or Agreement (no labels), if the verdict and the estimate rest on that. `samples` is
+    then the number of predictions that they represent. Similarity: the gate is not judged, and not
+    awaited, because the models' outputs are similar."""
 
 
 class GateStatus(StatusModel):
@@ -239,6 +257,8 @@ class GateStatus(StatusModel):
     """Why a Safe backtest does not make the gate Safe."""
     wait: GateWait | None = None
     """Present while the current step waits for the gate."""
+    review: GateReview | None = None
+    """Present if the gate requests reviews, rests on them, or needs no labels."""
     lower: float | None = None
     """Anytime-valid lower bound, if there is one."""
     upper: float | None = None

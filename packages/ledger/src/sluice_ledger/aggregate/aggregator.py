@@ -184,24 +184,28 @@ class Aggregator:
         if refusal and not any(self._is_lacked(one.label, by) for by in answered_by):
             self._refused.append(refusal)
             return "refused"
-        kept = self._existing.labels.get(key)
-        if kept is None:
+        is_drawn = bool(one.by) and key in self._existing.drawn
+        kept = self._existing.drawn[key] if is_drawn else self._existing.labels.get(key)
+        if kept is not None and labels_agree(kept, one.label, parsers):
+            return "known"
+        if kept is not None and not one.correction:
+            self.rows.conflicts.append(Conflict("label", key, "", kept, one.label, one.at))
+            return "contradicting"
+        if is_drawn:  # see `rollout_reviews`
+            self._next_number()
+            self._existing.drawn[key], self.rows.review_labels[key] = one.label, one
+        elif kept is None:
             self.rows.labels.append((self._next_number(), one))
             self._update_review(key, one)
             self._tally.count_label(key, one.label)
             self._unanswered += is_unknown
             self._unpredicted.check(one.label, answered_by)
-            return "new"
-        if labels_agree(kept, one.label, parsers):
-            return "known"
-        if one.correction:
+        else:
             self._next_number()
             self.rows.corrections.append(one)
             self._update_review(key, one)
             self._tally.count_correction(key, one.label)
-            return "corrected"
-        self.rows.conflicts.append(Conflict("label", key, "", kept, one.label, one.at))
-        return "contradicting"
+        return "new" if kept is None else "corrected"
 
     def _update_review(self, key: RowKey, label: Label | None) -> None:
         if key in self._existing.queued:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser
+from sluice_ledger.monitoring import ReviewReason
 from sluice_ledger.records import KpiEvent, Label, Prediction
 
 
@@ -105,10 +106,19 @@ class ExistingRows:
     """The rows of incoming labels that have recorded inputs, which can outlive predictions."""
     queued: set[RowKey] = field(default_factory=set)
     """Rows in the review queue whose label may change."""
+    drawn: dict[RowKey, str | None] = field(default_factory=dict)
+    """The reviewer's label of each row that was drawn for a rollout. They are not in `queued`."""
     users: Mapping[str, bytes] = field(default_factory=dict)
     """The keyed digest of each `Prediction.subject`."""
     visits: dict[tuple[bytes, str], int] = field(default_factory=dict)
     """The tick of the latest prediction, by subject digest and deployment."""
+
+    def add_review(self, key: RowKey, reason: str, label: str | None) -> None:
+        """Add a row of the review queue."""
+        if reason == ReviewReason.ROLLOUT:
+            self.drawn[key] = label
+        else:
+            self.queued.add(key)
 
     def add_event(self, event_id: str, event: KpiEventValue) -> None:
         """Add a stored event, unless it has been loaded already."""

@@ -36,7 +36,7 @@ FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (reque
 JOIN label USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
 """
 _REVIEWS = """
-SELECT request_id, row_index, label
+SELECT request_id, row_index, reason, label
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN review USING (request_id, row_index)
 """
@@ -118,10 +118,10 @@ def parse_answer(columns: Sequence[Any]) -> Answer:
 
 def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]) -> None:
     """Load the rows that are in the review queue. Their labels outlive the retention period."""
-    for request, row, label in _select_rows(connection, _REVIEWS, keys):
+    for request, row, reason, label in _select_rows(connection, _REVIEWS, keys):
         key = RowKey(request, row)
-        found.queued.add(key)
-        if label is not None:
+        found.add_review(key, reason, label)
+        if label is not None and key not in found.drawn:
             found.labels.setdefault(key, label)
 
 

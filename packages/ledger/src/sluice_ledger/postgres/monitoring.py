@@ -21,7 +21,8 @@ from sluice_ledger.postgres.erase import COPY_REVIEW_SUBJECTS
 from sluice_ledger.postgres.lookup import LOCK_WRITER
 from sluice_ledger.records import Target
 from sluice_ledger.snapshot import Execute, Rows
-from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, SqlMonitoring
+from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE
+from sluice_ledger.sql_review_draws import SqlReviewDraws
 
 ACTIVITY = """
 SELECT revision, last
@@ -56,9 +57,10 @@ RETURNING sequence
 """
 
 
-class PostgresMonitoring(SqlMonitoring):
+class PostgresMonitoring(SqlReviewDraws):
     """The part of `PostgresLedger` that the monitor uses."""
 
+    _ROW_COLUMN: ClassVar[str] = "row_index"
     _JSON_ROWS: ClassVar[str] = "json_array_elements(CAST(:rows AS json))"
     _JSON_FIELD: ClassVar[str] = "value ->> {}"
     _today: Callable[[], date]

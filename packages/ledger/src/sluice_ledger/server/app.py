@@ -71,7 +71,8 @@ def make_app(service: Service) -> FastAPI:
         _add_write_route(app, service, record_type)
     reading = Depends(require_scope(service, Scope.READ))
     auditing = Depends(require_scope(service, Scope.READ, Scope.AUDIT))
-    add_query_routes(app, service.connection, reading, auditing)
+    reviewing = Depends(require_scope(service, Scope.REVIEW))
+    add_query_routes(app, service.connection, reading, auditing, reviewing)
 
     @app.get(api_types.RETENTION, dependencies=[Depends(require_scope(service, Scope.READ))])
     def retention() -> api_types.RetentionOut:

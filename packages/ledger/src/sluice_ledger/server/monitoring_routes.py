@@ -45,6 +45,8 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("DELETE", DocumentKind.SEGMENT_POLICY): (Scope.READ, Scope.MONITOR),
     ("GET", DocumentKind.SEGMENT_POLICY): (Scope.WRITE, Scope.MONITOR),
     ("PUT", DocumentKind.RETENTION): (Scope.READ, Scope.MONITOR),
+    ("PUT", DocumentKind.REVIEW_REQUEST): (Scope.READ, Scope.MONITOR),
+    ("DELETE", DocumentKind.REVIEW_REQUEST): (Scope.READ, Scope.MONITOR),
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
     ("PUT", DocumentKind.BACKTEST): (Scope.RECORD, Scope.MONITOR),
     ("GET", DocumentKind.BACKTEST): (Scope.READ, Scope.RECORD, Scope.MONITOR, Scope.AUDIT),

@@ -9,17 +9,18 @@ from fastapi.responses import Response
 from pydantic import BaseModel, TypeAdapter, create_model
 
 from sluice_ledger import api_types
-from sluice_ledger.queries import QUERIES, Query, RequestQuery
+from sluice_ledger.queries import QUERIES, Query, RequestQuery, RolloutQueueQuery
 from sluice_ledger.server.database import LedgerConnection
 from sluice_ledger.server.handling import NamespaceField
 
 
 def add_query_routes(
-    app: FastAPI, connection: LedgerConnection, allowed: Any, auditing: Any
+    app: FastAPI, connection: LedgerConnection, allowed: Any, auditing: Any, reviewing: Any
 ) -> None:
-    """Add all query routes. `allowed` checks read access, and `auditing` also admits auditors."""
+    """Add all query routes. The last three arguments check for readers, auditors and reviewers."""
+    special: dict[type, Any] = {RequestQuery: auditing, RolloutQueueQuery: reviewing}
     for kind in QUERIES:
-        _add_query(app, connection, kind, auditing if kind is RequestQuery else allowed)
+        _add_query(app, connection, kind, special.get(kind, allowed))
 
     @app.get(api_types.ARRIVAL, dependencies=[allowed])
     def arrival() -> api_types.ArrivalOut:

@@ -35,7 +35,9 @@ SELECT request_id, row, {ANSWER_COLUMNS}
 FROM {_WANTED.format("prediction", "row")} LEFT JOIN tag USING (sequence)
 """
 _LABELS = f"SELECT request_id, row, label FROM {_WANTED.format('label', 'row')}"
-_REVIEWS = f"SELECT request_id, row_index FROM {_WANTED.format('review', 'row_index')}"
+_REVIEWS = (
+    f"SELECT request_id, row_index, reason, label FROM {_WANTED.format('review', 'row_index')}"
+)
 _EVENTS = "SELECT event_id, request_id, row, name, value FROM"
 _EVENTS_ABOUT = f"{_EVENTS} {_WANTED.format('event', 'row')}"
 _EVENT = f"{_EVENTS} event WHERE event_id = ?"
@@ -80,7 +82,8 @@ def load_rows(
     for one in connection.execute(_ANSWERS).fetchall():
         found.answers.setdefault(build_key(one[:2]), {})[one[2]] = parse_answer(one[3:])
     found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
-    found.queued = set(map(RowKey._make, connection.execute(_REVIEWS)))
+    for request, row, reason, label in connection.execute(_REVIEWS):
+        found.add_review(RowKey(request, row), reason, label)
     _add_events(found, connection.execute(_EVENTS_ABOUT))
     return found
 

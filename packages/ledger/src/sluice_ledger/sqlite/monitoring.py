@@ -14,7 +14,7 @@ from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.monitoring import SummaryRecord
 from sluice_ledger.served_rows import ServedRow, digest_entity
 from sluice_ledger.snapshot import Execute, Rows
-from sluice_ledger.sql_monitoring import SqlMonitoring
+from sluice_ledger.sql_review_draws import SqlReviewDraws
 from sluice_ledger.subject_index import SubjectIndex
 
 ACTIVITY = """
@@ -35,9 +35,10 @@ RETURNING sequence
 """
 
 
-class SqliteMonitoring(SqlMonitoring):
+class SqliteMonitoring(SqlReviewDraws):
     """The part of `SqliteLedger` that the monitor uses."""
 
+    _ROW_COLUMN: ClassVar[str] = "row"
     _JSON_ROWS: ClassVar[str] = "json_each(:rows)"
     _JSON_FIELD: ClassVar[str] = "json_extract(value, '$[{}]')"
     _parsers: dict[tuple[str, str], LabelParser]

@@ -56,7 +56,8 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
             spreadsheet.write_rows(rows, file)
             step = "fill in the `label` column"
     then = Text("then submit the labels with {}", format_hint(queue.target, "review", "import"))
-    return Text("exported {} to {}; {}, {}", format_count(len(rows), "row"), file, step, then)
+    count = format_count(len(rows), "row")
+    return queue.add_need(Text("exported {} to {}; {}, {}", count, file, step, then))
 
 
 def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> Path:

@@ -11,7 +11,7 @@ from xml.sax.saxutils import quoteattr
 
 from sluice_base.text import Text
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.monitoring import ReviewRow
+from sluice_ledger.monitoring import ReviewReason, ReviewRow
 from sluice_ledger.records import canonical_text
 
 from sluice.services.review.packed_row import FIELD, pack_row, unpack_row
@@ -39,7 +39,7 @@ def _format_choice(name: str) -> str:
 
 
 def build_task(row: ReviewRow, classes: Sequence[str]) -> Plain:
-    """Build a task, with the model's output as its prediction."""
+    """Build a task, with the model's output as its prediction unless it decides a rollout."""
     kind, key = ("choices", "choices") if classes else ("textarea", "text")
     result = {
         "from_name": _LABEL,
@@ -48,14 +48,15 @@ def build_task(row: ReviewRow, classes: Sequence[str]) -> Plain:
         "value": {key: [row.prediction]},
     }
     score = {} if row.confidence is None else {"score": row.confidence}
+    prediction = {"model_version": row.revision, "result": [result], **score}
     return {
         "data": {
-            _INPUTS: format_inputs(row),
+            _INPUTS: format_inputs(row) or {"request": row.request_id, "row": str(row.row)},
             "reason": row.reason.value,
             "request": row.request_id,
             FIELD: pack_row(row),
         },
-        "predictions": [{"model_version": row.revision, "result": [result], **score}],
+        "predictions": [] if row.reason is ReviewReason.ROLLOUT else [prediction],
     }
 
 

@@ -1,6 +1,7 @@
 """Labelling a review queue one row at a time, by any number of users at once.
 
 Rows are ordered by a hash of their request, so the order reveals nothing about the predictions.
+Those that decide a rollout keep the random order in which they were drawn.
 """
 
 import hashlib
@@ -17,7 +18,7 @@ from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.installation.access import Right
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target
-from sluice.services.review.queue import GivenLabel, ReviewQueue, format_inputs
+from sluice.services.review.queue import GivenLabel, ReviewQueue, RolloutRows, format_inputs
 
 READ_REVIEWS: Final = Right(
     verb="get", kind=MODEL_DEPLOYMENT, subresource="reviews", role="sluice-reviewer"
@@ -71,6 +72,7 @@ class Position:
     reviewed: int
     """The number of rows that were labelled in a review, by any user."""
     own: int
+    rollout: RolloutRows | None = None
 
 
 def identify_row(row: ReviewRow) -> str:
@@ -95,16 +97,32 @@ class Labeller:
 
     def find_position(self, *, key: str = "", after: str = "") -> Position:
         """Return the position at a row, or else at the first waiting row after another one."""
-        waiting = self._read(labelled=False)
-        labelled = self._read(labelled=True)
+        position = self._find_position(key, after, draws=not (key or after))
+        if after and position.rollout and not position.question:
+            return self._find_position(key, after, draws=True)
+        return position
+
+    def _find_position(self, key: str, after: str, *, draws: bool) -> Position:
+        waiting = self._read(labelled=False, draws=draws)
+        labelled, rollout = self._read(labelled=True), self._queue.rollout
         waiting = {one: row for one, row in waiting.items() if one not in labelled}
         own = [one for one, row in labelled.items() if row.labelled_by == self._by]
-        key = key or min((one for one in waiting if one > after), default="")
+        places = {identify_row(row): at for at, row in enumerate(rollout.rows if rollout else ())}
+
+        def order(one: str) -> tuple[int, str]:
+            return places.get(one, -1), one
+
+        key = key or min(
+            (one for one in waiting if order(one) > order(after)), key=order, default=""
+        )
         row = labelled.get(key) or waiting.get(key)
-        earlier = (one for one in (*waiting, *own) if (one <= after if after else one < key))
+        earlier = (
+            one for one in (*waiting, *own) if one == after or order(one) < order(after or key)
+        )
         return Position(
             question=self._build_question(row) if row else None,
-            previous=max(earlier, default=""),
+            previous=max(earlier, key=order, default=""),
+            rollout=rollout,
             waiting=len(waiting),
             reviewed=sum(bool(one.labelled_by) for one in labelled.values()),
             own=len(own),
@@ -155,8 +173,8 @@ class Labeller:
         self._queue.restore([replace(row, label=None, labelled_by="")])
         return bool(result.new or result.corrected)
 
-    def _read(self, *, labelled: bool) -> dict[str, ReviewRow]:
-        rows = self._queue.read(self._deployment, labelled=labelled)
+    def _read(self, *, labelled: bool, draws: bool = False) -> dict[str, ReviewRow]:
+        rows = self._queue.read(self._deployment, labelled=labelled, draws=draws)
         return {identify_row(row): row for row in rows}
 
     def _build_question(self, row: ReviewRow) -> Question:

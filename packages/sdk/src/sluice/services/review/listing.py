@@ -15,7 +15,7 @@ _HEADS = ("SERVED (UTC)", "REQUEST", "ROW", "REASON", "PREDICTION", "CONFIDENCE"
 
 
 class Listing:
-    """The newest rows of a deployment, and the number of rows per review reason."""
+    """The first rows of a deployment, and the number of rows per review reason."""
 
     def __init__(self, queue: ReviewQueue, deployment: str, limit: int, *, labelled: bool) -> None:
         self._queue, self._deployment, self._labelled = queue, deployment, labelled
@@ -29,7 +29,16 @@ class Listing:
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON output."""
         plain = [asdict(row) | {"inputs": json.loads(row.inputs)} for row in self._shown]
-        return {"total": self._reasons.total(), "reasons": self._reasons, "rows": plain}
+        shown = {"total": self._reasons.total(), "reasons": self._reasons, "rows": plain}
+        if rollout := self._queue.rollout:
+            shown["rollout"] = {
+                "candidate": rollout.request.candidate,
+                "rows": rollout.request.rows,
+                "labels": rollout.labels,
+                "remaining": rollout.remaining,
+                "has_inputs": rollout.has_inputs,
+            }
+        return shown
 
     def format_rows(self) -> list[tuple[str, ...]]:
         """Return the cells of each row."""
@@ -43,7 +52,9 @@ class Listing:
             return f"no rows of {name} are {state}; {self._queue.explain_empty()}"
         counts = ", ".join(f"{count:,} {reason}" for reason, count in self._reasons.most_common())
         more = "; --limit 0 shows all" if len(self._shown) < total else ""
-        return f"{format_count(total, 'row')} of {name} {state}: {counts}{more}"
+        return self._queue.add_need(
+            f"{format_count(total, 'row')} of {name} {state}: {counts}{more}"
+        )
 
 
 def _format_cells(row: ReviewRow) -> tuple[str, ...]:
@@ -52,7 +63,7 @@ def _format_cells(row: ReviewRow) -> tuple[str, ...]:
         row.request_id,
         str(row.row),
         row.reason.value,
-        row.prediction,
+        row.prediction or "-",
         "-" if row.confidence is None else f"{row.confidence:.2f}",
         *(() if row.label is None else (row.label, row.labelled_by or "-")),
     )

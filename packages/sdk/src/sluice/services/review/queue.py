@@ -11,16 +11,25 @@ from sluice_base.text import Text, get_text
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.reviews.ledger import iterate_reviews
 from sluice_core.errors import SpecError
+from sluice_core.text import format_count
 from sluice_kube.errors import ClusterError
-from sluice_ledger.errors import LedgerError
+from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewReason, ReviewRow
+from sluice_ledger.queries import RolloutQueueQuery
 from sluice_ledger.records import Label
+from sluice_ledger.rollout_reviews import ReviewRequest
 from sluice_package.contract import Contract
 
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn
+
+_SOURCES = {
+    "Disagreements": "rows on which the two models disagree",
+    "Flagged": "rows that either model flags",
+    "Random": "a random sample of its rows",
+}
 
 
 class GivenLabel(NamedTuple):
@@ -45,30 +54,118 @@ class GivenLabel(NamedTuple):
         )
 
 
+class RolloutRows(NamedTuple):
+    """The rows that decide a rollout, in the order in which to label them."""
+
+    request: ReviewRequest
+    has_inputs: bool
+    rows: list[ReviewRow]
+    """Including the labelled ones."""
+
+    @property
+    def waiting(self) -> list[ReviewRow]:
+        """The rows without a label."""
+        return [row for row in self.rows if row.label is None]
+
+    @property
+    def labels(self) -> int:
+        """The number of labelled rows."""
+        return len(self.rows) - len(self.waiting)
+
+    @property
+    def remaining(self) -> int:
+        """About how many more labels the rollout needs."""
+        return max(self.request.needed - self.labels, len(self.waiting))
+
+    @property
+    def source(self) -> str:
+        """What the rows are drawn from."""
+        return _SOURCES[self.request.rows]
+
+    def describe(self) -> str:
+        """Return what the rollout needs, and how to provide it."""
+        name, labels = self.request.candidate, format_count(self.remaining, "more label")
+        if not self.remaining:
+            return f"the rollout of {name} has the labels that it requested; check its status"
+        parts = [f"the rollout of {name} needs about {labels} for {self.source}"]
+        if self.waiting:
+            parts.append("label them in order, because a skipped row counts as the worst case")
+        if len(self.waiting) < self.remaining:
+            parts.append(f"further rows need more {'recorded ' * self.has_inputs}predictions")
+        if not self.has_inputs:
+            parts.append(
+                "inputs are not recorded, so look them up by request ID, or add `recording: {}` to"
+                " the deployment's spec"
+            )
+        return "; ".join(parts)
+
+
 class ReviewQueue:
     """The review queue of a ledger. Each method may raise `LedgerError`."""
 
     def __init__(self, ledger: Ledger, target: Target | None = None) -> None:
         self.ledger = ledger
         self.target = target or Target()
+        self.rollout: RolloutRows | None = None
+        """What a rollout requested when the waiting rows were last read."""
         self._contracts: dict[DocumentKey, Contract | None] = {}
 
     def explain_empty(self) -> str:
         """Explain when the queue has rows."""
+        if self.rollout:
+            return self.rollout.describe()
         return Text(
             "rows are queued while the ModelDeployment has `monitor: {{review: {{}}}}` and"
             " receives requests, and leave the queue once labelled (see {})",
             format_hint(self.target, "review", "list", "--labelled"),
         )
 
-    def read(self, deployment: str, *, labelled: bool = False) -> list[ReviewRow]:
-        """Return a deployment's rows, newest first."""
-        return list(iterate_reviews(self.ledger, deployment, labelled=labelled))[::-1]
+    def read(
+        self, deployment: str, *, labelled: bool = False, draws: bool = True
+    ) -> list[ReviewRow]:
+        """Return the rows that decide a rollout in their order, or else the others, newest first.
+
+        A rollout's rows without inputs follow the others instead of replacing them.
+        """
+        deciding = []
+        if not labelled:
+            self.rollout = self._read_rollout(deployment, draws=draws)
+            deciding = self.rollout.waiting if self.rollout else []
+            if self.rollout and self.rollout.has_inputs:
+                return deciding
+        return list(iterate_reviews(self.ledger, deployment, labelled=labelled))[::-1] + deciding
+
+    def add_need(self, summary: str) -> str:
+        """Add what a rollout needs to a summary of the waiting rows."""
+        return Text("{}\n{}", summary, self.rollout.describe()) if self.rollout else summary
+
+    def _read_rollout(self, deployment: str, *, draws: bool) -> RolloutRows | None:
+        try:
+            page = self.ledger.query(RolloutQueueQuery(deployment=deployment, draws=draws))
+        except OutdatedServiceError:
+            return None
+        rows = list(page.rows)
+        while page.has_more:
+            page = self.ledger.query(RolloutQueueQuery(deployment=deployment, cursor=page.cursor))
+            rows += page.rows
+        return RolloutRows(page.request, page.has_inputs, rows) if page.request else None
 
     def find_contract(self, row: ReviewRow) -> Contract | None:
         """Return the contract of the row's model, or None if the ledger has no reference for it."""
-        revision = row.revision.removesuffix(name_batch_revision(""))
-        key = DocumentKey(kind=DocumentKind.REFERENCE, deployment=row.deployment, name=revision)
+        own = self._read_contract(row.deployment, row.revision)
+        if not (self.rollout and row.reason is ReviewReason.ROLLOUT):
+            return own
+        other = self._read_contract(row.deployment, self.rollout.request.candidate)
+        if not (own and other):
+            return own or other
+        # Otherwise, a candidate could never be right about a class that it adds.
+        return own.model_copy(
+            update={"classes": tuple(dict.fromkeys((*own.classes, *other.classes)))}
+        )
+
+    def _read_contract(self, deployment: str, revision: str) -> Contract | None:
+        revision = revision.removesuffix(name_batch_revision(""))
+        key = DocumentKey(kind=DocumentKind.REFERENCE, deployment=deployment, name=revision)
         if key not in self._contracts:
             document = self.ledger.get_document(key)
             contract = json.loads(document.body).get("contract") if document else None
@@ -78,7 +175,9 @@ class ReviewQueue:
     def restore(self, rows: Sequence[ReviewRow]) -> None:
         """Store newly labelled rows again, because newer rows may have evicted their inputs."""
         try:
-            self.ledger.append_reviews(row for row in rows if row.inputs)
+            self.ledger.append_reviews(
+                row for row in rows if row.inputs and row.reason is not ReviewReason.ROLLOUT
+            )
         except LedgerError as error:
             warn(Text("rows that have left the queue cannot be used for training: {}", error))
 

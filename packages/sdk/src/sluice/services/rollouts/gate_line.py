@@ -10,6 +10,7 @@ from sluice_core.phase import TRIAL_PHASES, Phase
 from sluice_core.text import format_count
 from sluice_operator.judge.formatting import format_percent
 from sluice_operator.judge.pairs.measures import MEASURES
+from sluice_operator.judge.pairs.review_findings import ROW_NOUNS
 
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNINGS
@@ -42,8 +43,31 @@ def describe_gate(
     gate: Fields, status: Fields | None = None, now: datetime | None = None
 ) -> GateLine:
     """Describe an item of `status.gates`. Omit `status` for an earlier attempt."""
-    line = _describe_state(gate, status or {}, now)
+    line = _add_review(_describe_state(gate, status or {}, now), gate)
     return replace(line, text=f"{line.text} (backtest)") if gate.get("fromBacktest") else line
+
+
+def _add_review(line: GateLine, gate: Fields) -> GateLine:
+    review = gate.get("review", {})
+    if not review or gate.get("error"):
+        return line
+    basis, noun, text = review.get("basis"), ROW_NOUNS.get(review.get("rows"), "row"), line.text
+    if basis == "Similarity":
+        return replace(line, text="not judged on labels, because the models' outputs are similar")
+    if basis == "Agreement":
+        return replace(line, text=f"{text} (the models almost never disagree)")
+    if basis:
+        done = format_count(review["labels"], f"reviewed {noun}")
+        is_plain = line.tone in {"active", "plain"} and gate["verdict"] == "Inconclusive"
+        text = f"no verdict after {done}" if is_plain else f"{text} ({done})"
+    if remaining := review.get("remaining"):
+        text += (
+            f"; about {remaining:,} to go"
+            if basis
+            else f"; or review about {format_count(remaining, noun)}"
+        )
+        text += f", including {review['skipped']:,} skipped" if review.get("skipped") else ""
+    return replace(line, text=text)
 
 
 def _describe_state(gate: Fields, status: Fields, now: datetime | None) -> GateLine:

@@ -74,6 +74,7 @@ WARNINGS: Final = {
 _DECLARE: Final = "set labels.maturity on the gate, and labels.default if an outcome is never sent"
 OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     "Bursts": ("needs more requests to rule out bursts of failures", ""),
+    "OtherGates": ("within its margin, but other gates still need labels", ""),
     "HarmSuspected": ("needs more data, because recent results suggest harm", ""),
     "DominantUser": (
         "one user sends 20% or more of the requests",
