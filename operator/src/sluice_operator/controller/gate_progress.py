@@ -1,5 +1,6 @@
 """The status fields from which screens describe a gate without statistics. No rule reads them."""
 
+from datetime import datetime
 from math import log
 
 from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT
@@ -11,6 +12,7 @@ from sluice_kube.interface import Plain
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.findings import list_pair_figures
+from sluice_operator.rollout.batches import find_gates_without_requests
 from sluice_operator.rollout.concerns import find_excused_gates, find_open_gates, get_concern
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.reviews import find_requesting_gate
@@ -65,7 +67,7 @@ def _find_scale(gate: Gate, state: GateState) -> str:
     return "Difference" if is_difference else "Change"
 
 
-def add_waits(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
+def add_waits(spec: Spec, status: Status, gates: list[Plain], now: datetime) -> list[Plain]:
     """Add the field `wait` to the status of each gate that the current step waits for."""
     gates = _add_reviews(spec, status, gates)
     is_in_step = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
@@ -73,10 +75,10 @@ def add_waits(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
     if not awaited or not status.gates.keys() >= set(awaited):
         return gates
     names = status.gates.keys() & find_open_gates(spec, status)
-    return [
-        one | {"wait": _wait_to_dict(spec, status, one["name"])} if one["name"] in names else one
-        for one in gates
-    ]
+    waits = {name: _wait_to_dict(spec, status, name) for name in names}
+    for name in names.intersection(find_gates_without_requests(spec, status, now)):
+        waits[name]["code"] = "NoRequests"
+    return [one | {"wait": waits[one["name"]]} if one["name"] in waits else one for one in gates]
 
 
 def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:

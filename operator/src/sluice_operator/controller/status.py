@@ -28,6 +28,7 @@ from sluice_operator.judge.segment_findings import list_findings, list_unjudged_
 from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.rollout.batches import describe_missing_requests, find_gates_without_requests
 from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.conditions import (
     COMPATIBLE,
@@ -39,7 +40,12 @@ from sluice_operator.rollout.conditions import (
     is_between_attempts,
 )
 from sluice_operator.rollout.follow_up import OVERTURNED
-from sluice_operator.rollout.gates import describe_live_check, find_enforced_gates, format_findings
+from sluice_operator.rollout.gates import (
+    describe_live_check,
+    find_enforced_gates,
+    format_findings,
+    name_baseline,
+)
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
@@ -106,7 +112,8 @@ class StatusView:
         reports = external.registry, external.notifications, external.stream, external.governance
         backtests = (one.backtest.facts.at for one in self.status.gates.values() if one.backtest)
         waits = get_code(self.status.message) == WAITING, next(backtests, None)
-        return (*facts, *waits, weight, external.backend, *reports, *failures, *access)
+        idle = find_gates_without_requests(self.spec, self.status, self.seen.now)
+        return (*facts, *waits, idle, weight, external.backend, *reports, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
         """Return the status subresource as plain JSON, omitting fields without a value."""
@@ -114,6 +121,8 @@ class StatusView:
         decided = format_message(status.message)
         message = _message(status, seen.serving, self.stall)
         if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
+            message = format_message(f"{message}. {advice}")
+        if advice := describe_missing_requests(spec, status, seen.now):
             message = format_message(f"{message}. {advice}")
         if (waiting := self._held_fields) and not self.stall.reason:
             message = format_message(f"{message}; {format_waiting_change(waiting)}")
@@ -154,7 +163,8 @@ class StatusView:
             "rejected": list(status.rejected) or None,
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
-            "gates": add_waits(spec, status, gates) or (body.get("status") or {}).get("gates"),
+            "gates": add_waits(spec, status, gates, seen.now)
+            or (body.get("status") or {}).get("gates"),
             "backtest": self._show_backtest(body),
             "backtestGates": json.dumps([gate.to_dict() for gate in spec.gates])
             if get_code(status.message) == WAITING and spec.starts_backtests
@@ -475,7 +485,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
     if state is None:
         return shown | {"verdict": Verdict.INCONCLUSIVE.value, "samples": 0}
     shown |= {
-        "message": format_message(format_findings(state)),
+        "message": format_message(name_baseline(gate.name, format_findings(state))),
         "fromBacktest": state.rests_on_backtest or None,
         "backtestCheck": describe_live_check(state) or None,
     }

@@ -1,5 +1,6 @@
 """Reads the ledger's pair log for the gates that are judged on a tally."""
 
+import json
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import timedelta
@@ -9,8 +10,9 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.errors import SpecError
 from sluice_core.tally import ReviewRows
 from sluice_core.types import GateQuery, Window
-from sluice_ledger.errors import OutdatedServiceError
+from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.queries import PairLogQuery, ReviewedPairsQuery
 from sluice_ledger.retention import compute_needed_days
@@ -20,6 +22,7 @@ from sluice_ledger.ticks import TICK_SECONDS
 
 from sluice_operator.judge.pairs.reader import read_window
 from sluice_operator.judge.pairs.rows import PairPage, Values
+from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 
 
 class PairLog:
@@ -38,6 +41,8 @@ class PairLog:
         """
         assert question.tally
         is_numeric, positive = question.tally.is_numeric, question.tally.positive or ""
+        if question.stable.endswith(ANCHOR_REVISION):
+            _check_anchor(ledger, name, question.candidate)
         marks: dict[int, str] = {}
 
         def read_page(cursor: int, since: int) -> PairPage:
@@ -75,6 +80,13 @@ class PairLog:
         if self._last is None:
             self._last = ledger.last_arrival()
         return read_window(read_page, self._last, question, marks.__getitem__, read_drawn)
+
+
+def _check_anchor(ledger: Ledger, name: str, candidate: str) -> None:
+    key = DocumentKey(kind=DocumentKind.ANCHOR_PROBLEM, deployment=name, name=candidate)
+    with suppress(LedgerError, ValueError):  # only explains why a batch recorded no pairs
+        if (found := ledger.get_document(key)) and (problem := json.loads(found.body)):
+            raise SpecError(str(problem), code="UnusableAnchor")
 
 
 def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:

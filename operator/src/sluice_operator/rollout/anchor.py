@@ -6,6 +6,7 @@ from sluice_core.phase import Outcome
 from sluice_core.types import Revision
 
 from sluice_operator.judge.backtest import proves_change
+from sluice_operator.rollout.anchor_gates import name_anchor_gate
 from sluice_operator.rollout.backtest import find_required_gates
 from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.status import Status
@@ -25,7 +26,8 @@ def choose_anchor(spec: Spec, status: Status, outcome: Outcome) -> Revision | No
         return None
     gates = find_required_gates(spec)
     main = next((gate for gate in gates if gate.on_harm is not OnHarm.PAUSE), None)
-    if main is None or any(status.has_accepted(gate.name) for gate in gates):
+    names = (name for gate in gates for name in (gate.name, name_anchor_gate(gate.name)))
+    if main is None or any(map(status.has_accepted, names)):
         return None
     return None if _is_best(main, status) else status.anchor or status.stable
 
@@ -34,4 +36,5 @@ def _is_best(gate: Gate, status: Status) -> bool:
     state = get_gate_state(gate, status)
     if state.backtest and state.backtest.is_safe and state.backtest.is_best:
         return True
-    return status.anchor is None and proves_change(state.test, state.evidence, is_gain=True)
+    live = status.gates.get(name_anchor_gate(gate.name)) if status.anchor else state
+    return live is not None and proves_change(live.test, live.evidence, is_gain=True)

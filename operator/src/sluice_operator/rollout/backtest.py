@@ -21,7 +21,13 @@ from sluice_operator.judge.pairs.table import CLASSES
 from sluice_operator.judge.pairs.update import update_pairs
 from sluice_operator.judge.segments import list_columns
 from sluice_operator.rollout.concerns import needs_proof
-from sluice_operator.rollout.gates import WAIVED, can_tally, find_enforced_gates, get_gate_state
+from sluice_operator.rollout.gates import (
+    VS_ANCHOR,
+    WAIVED,
+    can_tally,
+    find_enforced_gates,
+    get_gate_state,
+)
 from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.queries import build_tally_query
 from sluice_operator.rollout.status import GateBacktest, GateState, Status
@@ -40,7 +46,7 @@ def accepts_backtest(spec: Spec, status: Status) -> bool:
 
 def list_backtest_gates(spec: Spec) -> tuple[Gate, ...]:
     """Return the gates that can be judged on past rows."""
-    return tuple(filter(can_tally, spec.gates))
+    return tuple(one for one in spec.gates if can_tally(one) and not one.name.endswith(VS_ANCHOR))
 
 
 def find_required_gates(spec: Spec) -> tuple[Gate, ...]:

@@ -52,6 +52,8 @@ from sluice_operator.rollout.users import (
 
 WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN)
 """Accepting one of these replaces the proof. After any other, the gate is judged on new terms."""
+VS_ANCHOR = "-vs-anchor"
+"""Ends the name of a built-in gate that compares with the anchor; see `rollout.anchor_gates`."""
 
 
 @lru_cache(maxsize=4096)
@@ -317,10 +319,15 @@ def format_findings(state: GateState) -> str:
     return Message("FindingsWithShares", text, observed=observed, expected=expected, detail=said)
 
 
+def name_baseline(gate: str, text: str) -> str:
+    """Return a gate's findings with the anchor instead of stable, if it compares with that."""
+    return text.replace("stable", "the anchor") if gate.endswith(VS_ANCHOR) else text
+
+
 def format_verdict(name: str, state: GateState) -> Message:
     """Describe a gate that has proven harm or safety."""
     findings = format_findings(state)
-    text = f"Gate {name}: {findings}"
+    text = f"Gate {name}: {name_baseline(name, findings)}"
     if state.deciding.evidence.verdict is Verdict.HARM:
         return Message("GateHarm", text, gate=name, detail=findings)
     return Message("GateSafe", text, gate=name, detail=findings)

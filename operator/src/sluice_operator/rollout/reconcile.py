@@ -22,6 +22,7 @@ from sluice_core.types import (
 )
 from sluice_kube.errors import SluiceError
 
+from sluice_operator.rollout.anchor_gates import add_anchor_gates, build_anchor_queries
 from sluice_operator.rollout.backtest import accepts_backtest, is_judged
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.decide import Decision, apply_rules
@@ -135,11 +136,17 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     )
     spec = fill_gate_defaults(spec, clients.builtin_metrics, before)
     queries = build_queries(spec, replace(before, objective=objective))
+    queries += build_anchor_queries(spec, replace(before, objective=objective))
     names = {gate.name for gate in own.gates}
     asked = (*queries, *build_follow_up_queries(before))
+    found = clients.evidence.windows(before.deployment, asked)
+    spec = add_anchor_gates(spec, before, found)
+    unused = {one.gate for one in queries} - {gate.name for gate in spec.gates}
+    queries = tuple(one for one in queries if one.gate not in unused)
     windows = tuple(  # a candidate does not wait for the source of a built-in gate
         one if one.gate in names else replace(one, away=False)
-        for one in clients.evidence.windows(before.deployment, asked)
+        for one in found
+        if one.gate not in unused
     )
     seen = Observation(
         now=clients.clock(),

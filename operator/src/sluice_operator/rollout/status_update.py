@@ -12,6 +12,7 @@ from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_operator.judge.pairs.table import count_missed_by_stable
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
+from sluice_operator.rollout.anchor_gates import is_anchored
 from sluice_operator.rollout.backtest import update_backtest
 from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
@@ -111,7 +112,9 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
     elif _may_grow(state, seen.now) and _lacks_one_revision(gate, status, window):
         state = replace(state, error="", blind_since=None)
     else:
-        state = _count_window(state, window, seen, get_earlier_loss(status, gate.name, state))
+        has_anchor = status.anchor and is_anchored(spec, gate.name)
+        earlier = 0.0 if has_anchor else get_earlier_loss(status, gate.name, state)
+        state = _count_window(state, window, seen, earlier)
     return replace(status, gates={**status.gates, gate.name: state})
 
 

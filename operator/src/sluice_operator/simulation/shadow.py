@@ -10,6 +10,7 @@ from sluice_core.tally import ModelObjective
 from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Window
 
 from sluice_operator.judge.e_values import BoolArray
+from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.objective import AMOUNT
 from sluice_operator.rollout.queries import build_queries
@@ -39,6 +40,7 @@ class ShadowRollout:
         self._logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
         """The pairs of each candidate, and when it started."""
         self._log: SimulatedPairLog | None = None
+        self._anchor: SimulatedPairLog | None = None
         task = REGRESSION if objective.goal == AMOUNT else CLASSIFICATION
         self.comparison = ModelComparison(task=task, objective=objective)
         self._clients = replace(
@@ -55,8 +57,9 @@ class ShadowRollout:
         """The current status."""
         return self.memory.status
 
-    def start(self, pairs: SimulatedPairs) -> None:
-        """Start the rollout of a new candidate."""
+    def start(self, pairs: SimulatedPairs, anchor: SimulatedPairs | None = None) -> None:
+        """Start the rollout of a new candidate. Batches also have its pairs with the anchor."""
+        self._anchor = anchor and SimulatedPairLog(anchor)
         model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
         self.spec = self.spec.model_copy(update={"model": model})
         self._log, self.seconds, self.backtest = SimulatedPairLog(pairs), 0, None
@@ -89,6 +92,12 @@ class ShadowRollout:
         return tuple(map(self._read, (one for one in questions if one.tally)))
 
     def _read(self, query: GateQuery) -> Window:
+        if query.stable.endswith(ANCHOR_REVISION):
+            return (
+                self._anchor.window(query, self.seconds)
+                if self._anchor
+                else Window(gate=query.gate)
+            )
         if query.candidate not in self._logs:
             return query.no_data("the revision has no pairs")
         log, start = self._logs[query.candidate]

@@ -18,6 +18,7 @@ from sluice_core.types import (
     Window,
 )
 
+from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.tallies import (
     SIZES,
@@ -111,7 +112,7 @@ def _build_tally_window(
     usable = _count_usable_polls(users, question.maturity, first, end)
     level = bisect_right(SIZES, sum(users.counts(PAIRS, question.candidate, first, usable))) - 1
     tally = _NO_NEWS
-    if level > known:
+    if level > known and not question.stable.endswith(ANCHOR_REVISION):  # there are no batches
         models = behaviour(question.stable), behaviour(question.candidate)
         population = choose_population(question.metric, *models)
         tally = get_builder(question.metric, question.tally, population).sample(level, users.seed)

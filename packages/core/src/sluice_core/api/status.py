@@ -207,7 +207,7 @@ class GateWait(StatusModel):
     timeout_seconds: Count = 0
     """How long after `step.since` the step times out."""
     code: Word = ""
-    """A special need or obstacle: Users, Bursts, OtherGates,
+    """A special need or obstacle: Users, Bursts, OtherGates, NoRequests,
     LivePairs, DominantUser or LabelMismatch."""
 
 

@@ -201,7 +201,7 @@ def format_step_end(step: Step, spec: Spec) -> str:
         most = format_duration(backtest.max_duration)
         return (
             f"with its result; if inconclusive, or after {most}: {backtest.on_inconclusive}"
-            if backtest.source or spec.retraining or spec.recording
+            if spec.starts_backtests
             else "immediately, because it has no source; a later result still counts"
         )
     if step.pause is not None:

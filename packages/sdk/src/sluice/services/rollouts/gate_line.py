@@ -11,6 +11,7 @@ from sluice_core.text import format_count
 from sluice_operator.judge.formatting import format_percent
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.pairs.review_findings import ROW_NOUNS
+from sluice_operator.rollout.gates import name_baseline
 
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNINGS
@@ -44,6 +45,8 @@ def describe_gate(
 ) -> GateLine:
     """Describe an item of `status.gates`. Omit `status` for an earlier attempt."""
     line = _add_review(_describe_state(gate, status or {}, now), gate)
+    if not gate.get("error"):
+        line = replace(line, text=name_baseline(line.name, line.text))
     return replace(line, text=f"{line.text} (backtest)") if gate.get("fromBacktest") else line
 
 

@@ -75,6 +75,7 @@ _DECLARE: Final = "set labels.maturity on the gate, and labels.default if an out
 OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     "Bursts": ("needs more requests to rule out bursts of failures", ""),
     "OtherGates": ("within its margin, but other gates still need labels", ""),
+    "NoRequests": ("no online requests yet, and batches do not count", ""),
     "HarmSuspected": ("needs more data, because recent results suggest harm", ""),
     "DominantUser": (
         "one user sends 20% or more of the requests",
