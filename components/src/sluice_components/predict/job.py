@@ -36,6 +36,10 @@ class ModelChoice(_Value):
     candidate: "ModelChoice | None" = None
     """The candidate revision that shadows this one."""
     mirror_percent: int = 0
+    anchor: "ModelChoice | None" = Field(default=None, exclude_if=not_)
+    """The best proven earlier model, with which the candidate is compared too."""
+    idle_gates: tuple[str, ...] = Field(default=(), exclude_if=not_)
+    """The gates for which the rollout waits, and which have seen no online request."""
 
 
 class BatchJob(_Value):
@@ -111,6 +115,8 @@ class BatchReport(_Value):
     recorded: bool = False
     mirrored: int = 0
     """The number of rows that the candidate also predicted."""
+    training_rows: int = Field(default=0, exclude_if=not_)
+    """The rows that the shadow left out, because a model has learned from them."""
     ledger_error: str = ""
 
     def require_success(self) -> None:

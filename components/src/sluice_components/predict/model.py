@@ -28,6 +28,7 @@ from sluice_components.retry import retry
 
 REGISTRY_PREFIX: Final = "models:"
 _REGISTERED: Final = re.compile(r"models:/(?P<name>[^/@]+)(/(?P<number>[0-9]+)|@(?P<alias>[^/@]+))")
+_REQUEST_METRICS: Final = frozenset({"ErrorRate", "LatencyExceedance", "RejectionRate"})
 
 _log = logging.getLogger(__name__)
 
@@ -48,23 +49,42 @@ def choose_stable(deployment: Object) -> ModelChoice:
             ),
             code="NoStableRevision",
         )
+    status = deployment["status"]
+    percent = (status.get("traffic") or {}).get("mirrorPercent", 0)
+    tried = status.get("candidate") if percent else None
+    anchor = _find_anchor(deployment) if tried else None
+    waiting = (one for one in status.get("gates", ()) if "wait" in one and not one.get("samples"))
+    idle = (one["name"] for one in waiting if one["metric"] in _REQUEST_METRICS)
+    return _choose_revision(stable, status).model_copy(
+        update={
+            "deployment": name,
+            "namespace": namespace_of(deployment),
+            "candidate": _choose_revision(tried, status) if tried else None,
+            "anchor": _choose_revision(anchor, status) if anchor else None,
+            "mirror_percent": percent,
+            "idle_gates": tuple(idle) if status.get("candidate") else (),
+        }
+    )
+
+
+def _choose_revision(revision: Object, status: Object) -> ModelChoice:
     # a revision created before aliases were tracked may name an alias that has since moved
-    pinned = (deployment["status"].get("registry") or {}).get("pinned", ())
-    served = (one.get("uri") or one["source"] for one in pinned if one["name"] == stable["name"])
-    percent = (deployment["status"].get("traffic") or {}).get("mirrorPercent", 0)
-    tried = deployment["status"].get("candidate") if percent else None
+    name, pinned = revision["name"], (status.get("registry") or {}).get("pinned", ())
+    served = (one.get("uri") or one["source"] for one in pinned if one["name"] == name)
     return ModelChoice(
-        uri=next(served, stable["uri"]),
-        digest=stable.get("digest", ""),
-        deployment=name,
-        namespace=namespace_of(deployment),
-        revision=stable["name"],
-        candidate=ModelChoice(
-            uri=tried["uri"], digest=tried.get("digest", ""), revision=tried["name"]
-        )
-        if tried
-        else None,
-        mirror_percent=percent,
+        uri=next(served, revision["uri"]), digest=revision.get("digest", ""), revision=name
+    )
+
+
+def _find_anchor(deployment: Object) -> Object | None:
+    status = deployment["status"]
+    anchor: Object | None = (status.get("history") or [{}])[-1].get("anchor")
+    if anchor is None or anchor["name"] == status["candidate"]["name"]:
+        return None
+    is_waived = any(one.endswith("/NoAnchor") for one in status.get("accepted", ()))
+    steps = deployment["spec"]["strategy"].get("steps", ())
+    return (
+        anchor if any(one.get("backtest") is not None for one in steps) and not is_waived else None
     )
 
 

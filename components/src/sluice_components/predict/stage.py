@@ -26,12 +26,13 @@ from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.inputs import Cells, InputReader
 from sluice_components.predict.job import LEDGER_URL, BatchJob, BatchReport, Locations
 from sluice_components.predict.model import open_model
+from sluice_components.predict.model_rows import STABLE, ModelRows
 from sluice_components.predict.output import OutputTable
 from sluice_components.predict.piece_predictor import PiecePredictor, stage_model
 from sluice_components.predict.pieces import LocalPieces, Pieces, StagedPieces
 from sluice_components.predict.progress import OnRows, ProgressLog
 from sluice_components.predict.recorder import BatchRecorder
-from sluice_components.predict.shadow import Shadow
+from sluice_components.predict.shadow import Shadow, describe_failure
 from sluice_components.predict.source import SourceRows, read_rows
 from sluice_components.predict.target import check_target, open_target, require_apart
 from sluice_components.predict.training_source import TrainingSource
@@ -110,10 +111,15 @@ class _Batch:
 
     def write(self, training: TrainingSource, stack: ExitStack) -> None:
         job, columns = self.job, self.model.columns
+        stable = ModelRows(STABLE, self.model.package) if job.model.candidate else None
+        read = job
+        if stable and job.keep is not None:  # the shadow needs the IDs and times of the rows
+            ids = (one.name for one in stable.matcher.columns)
+            read = job.model_copy(update={"keep": (*job.keep, *ids)})
         with open_target(job) as write:
             pieces, answer = self._open_engine(stack)
             names = [column.name for column in columns]
-            rows = read_rows(job, training, names, pieces, lambda n: self.on_rows("read", n, None))
+            rows = read_rows(read, training, names, pieces, lambda n: self.on_rows("read", n, None))
             rows = add_view_features(rows, job, training, self.locations.base, stack)
             reader = InputReader(rows, job.source, training, columns, self.locations.base)
             for address in () if job.table else reader.joined:
@@ -130,9 +136,23 @@ class _Batch:
                 )
             predictor = PiecePredictor(answer=answer, reader=reader, output=output, tagger=tagger)
             self.warnings += write(output.schema, self._answer(rows, predictor))
-        if self.recorder and job.model.candidate:
+        if tagger and stable and job.model.candidate:
             self.shadow = Shadow(
-                job, rows, lambda piece: self.model.answer(reader.convert(piece)), self.recorder
+                job=job,
+                locations=self.locations,
+                rows=rows,
+                stable=stable,
+                candidate=job.model.candidate,
+                tagger=tagger,
+                has_text_classes=self.model.predictor.has_text_classes,
+                on_rows=lambda n: self.on_rows("mirrored", n, self.rows),
+                warnings=self.warnings,
+            )
+        if tagger and job.model.idle_gates:
+            self.warnings.append(
+                "the rollout waits for online requests, and batches cannot satisfy"
+                f" {', '.join(job.model.idle_gates)}. If this model only scores batches, apply the"
+                f" policy from `sluice rollout init {job.model.deployment} --batch`"
             )
 
     def _open_engine(self, stack: ExitStack) -> tuple[Pieces, Callable[[Cells], Answers]]:
@@ -192,16 +212,15 @@ class _Batch:
             warnings=(*self.warnings, *hints, *_list_new_categories(reference, summary)),
             recorded=self.recorder is not None and not error,
             mirrored=mirrored,
+            training_rows=self.shadow.training_rows if self.shadow else 0,
             ledger_error=error,
         )
 
     def _mirror(self, shadow: Shadow, now: float) -> int:
         try:
-            return shadow.record(
-                self.locations, now, lambda n: self.on_rows("mirrored", n, self.rows)
-            )
+            return shadow.record(now)
         except Exception as error:  # noqa: BLE001 - a candidate must not fail stable's batch
-            cause = error.without_data if isinstance(error, DataError) else error
+            cause = describe_failure(error)
             self.warnings.append(f"the shadow candidate was not evaluated on this batch: {cause}")
             return 0
 

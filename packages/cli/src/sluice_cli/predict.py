@@ -208,7 +208,11 @@ def _print_text(outcome: BatchOutcome, options: PredictOptions) -> None:
     if drifted := [column for column in drift.inputs if column.alarm]:
         console.print(render_columns(drifted))
     if report.mirrored:
-        print_line(f"the shadow candidate also predicted {format_count(report.mirrored, 'row')}")
+        who = "candidate and the anchor" if report.model.anchor else "candidate"
+        print_line(f"the shadow {who} also predicted {format_count(report.mirrored, 'row')}")
+    if report.training_rows:
+        rows_seen = format_count(report.training_rows, "row")
+        print_line(f"the shadow left out {rows_seen} that a model has learned from")
     if report.recorded:
         command = options.place.format_command("monitor", report.model.deployment)
         column = f"{options.prefix}request_id, renamed to " if options.prefix else ""

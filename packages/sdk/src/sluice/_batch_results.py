@@ -114,6 +114,8 @@ def build_result(outcome: "BatchOutcome", predictions: "pd.DataFrame | None" = N
     report = outcome.report
     rejected = report.rows - report.summary.rows
     warn_all(report.warnings, ARGUMENTS)
+    if seen := report.training_rows:
+        warn_all([f"the shadow left out {seen:,} of the rows, which a model has learned from"], {})
     if predictions is not None and rejected == report.rows:
         raise InvalidInputError(
             f"every row was rejected ({next(iter(report.reasons))})",

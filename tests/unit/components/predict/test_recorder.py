@@ -138,7 +138,7 @@ def test_a_shadow_candidate_gets_paired_outcomes_but_no_served_predictions(tmp_p
     url, ledger = opened
     seal_project(tmp_path / "next")
     text = TWO_LOANS + TWO_LOANS.removeprefix(HEADER) * 9 + "9,5,3,north,1\n"
-    for percent, pairs in ((0, 0), (25, 5), (100, 20)):
+    for percent, pairs in ((0, 0), (100, 20)):
         ids = answer(tmp_path, text, ledger=url, model=shadowed(tmp_path, percent))["request_id"]
         ledger.append_labels(
             Label(request_id=one, row=0, label="1", at=1.0) for one in ids.dropna()

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from sluice_base.text import Text, join_texts
+from sluice_components.predict.batch_revision import rank_label
 from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.records import KpiEvent, Label
@@ -34,6 +35,7 @@ def submit_labels(
     Raises:
         LedgerError: Some labels were rejected.
     """
+    labels = sorted(labels, key=lambda one: rank_label(one.record.request_id))
     with open_named_ledger(target, url, "label", may_create=True) as opened:
         if not doubtful:
             return submit_records(target, "labels", show, (labels, opened.take_labels))

@@ -11,6 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 import pandas as pd
 from sluice_client import Submission
 from sluice_client.v2 import to_json_value
+from sluice_components.predict.batch_revision import rank_label
 from sluice_ledger.batch import MAX_REPORTED, BatchResult, explain_expiry
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import labels_agree
@@ -252,7 +253,7 @@ def submit_labels(
         InvalidInputError: Some labels were rejected. The others were stored.
     """
     totals, take_matched = _Totals[Label](), partial(ledger.take_labels, answered_only=True)
-    early = totals.submit(labels, take_matched)
+    early = totals.submit(sorted(labels, key=lambda one: rank_label(one.request_id)), take_matched)
     deadline = time.monotonic() + ARRIVAL_SECONDS
     while early and time.monotonic() < deadline:
         time.sleep(_POLL_SECONDS)

@@ -29,7 +29,7 @@ def complete_locations(named: Locations, job: BatchJob, target: Target) -> Itera
 
     A registry that the user has specified also keeps the user's own object store settings.
     """
-    models = [one.uri for one in (job.model, job.model.candidate) if one]
+    models = [one.uri for one in (job.model, job.model.candidate, job.model.anchor) if one]
     needs_registry = not named.tracking_uri and any(m.startswith(REGISTRY_PREFIX) for m in models)
     needs_store = needs_registry or (not named.tracking_uri and _reads_store(job, models))
     needs_ledger = bool(job.model.deployment and job.record and not named.ledger)

@@ -56,6 +56,7 @@ class BatchOutcome:
             "warnings": report.warnings,
             "recorded": report.recorded,
             "mirrored": report.mirrored,
+            "trainingRows": report.training_rows,
             "drift": {
                 "findings": [asdict(finding) for finding in drift.findings],
                 "inputs": [column.model_dump(exclude=plots) for column in drift.inputs],
