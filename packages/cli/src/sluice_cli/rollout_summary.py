@@ -35,6 +35,8 @@ def render_summary(
     facts = wrap([*_list_revisions(view), *summary.notes])
     advice = target and summary.action and format_action(target, summary.action, width)
     action = [Text(advice, "bold")] if advice else []
+    for lead, one in zip(("Faster", "Or"), summary.shortcuts, strict=False):
+        action += [Text(format_action(target, one, width, lead))] if target else []
     gates = list(_render_gates(summary.gates, width))
     for count in range(len(gates), -1, -1):
         more = f"and {len(gates) - count} more" if gates[count:] else ""
@@ -54,12 +56,12 @@ def choose_style(view: RolloutView, summary: RolloutSummary) -> str:
     return PHASE_STYLES.get(view["phase"], "bold cyan")
 
 
-def format_action(target: Target, action: NextAction, width: int) -> str:
+def format_action(target: Target, action: NextAction, width: int, lead: str = "Next") -> str:
     """Format an instruction, with its command on a separate line."""
     if not action.words:
-        return wrap_text(f"Next: {action.text}.", width)
+        return wrap_text(f"{lead}: {action.text}.", width)
     command = wrap_command(target.format_command(*action.words), width)
-    return f"{wrap_text(f'Next: {action.text}:', width)}\n{command}"
+    return f"{wrap_text(f'{lead}: {action.text}:', width)}\n{command}"
 
 
 def _render_gates(gates: Sequence[GateLine], width: int) -> Iterator[Text]:

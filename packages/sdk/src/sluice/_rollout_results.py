@@ -47,6 +47,8 @@ class RolloutStatus:
         gates: The evidence of each gate.
         details: The complete status, with the keys of `sluice rollout get -o json`.
         overturned: How labels that arrived after the last promotion contradict it, or None.
+        backtest: The result of the latest candidate's backtest, or None.
+        routes: How a waiting rollout can reach a verdict, fastest first.
     """
 
     name: str
@@ -58,6 +60,8 @@ class RolloutStatus:
     gates: tuple[GateStatus, ...] = field(repr=False)
     details: Mapping[str, Any] = field(repr=False, compare=False)
     overturned: str | None = field(default=None, repr=False)
+    backtest: str | None = field(default=None, repr=False)
+    routes: tuple[str, ...] = field(default=(), repr=False)
 
     def _repr_html_(self) -> str:
         fields = {"phase": self.phase, "message": self.message, "stable": self.stable or "none"}
@@ -65,6 +69,10 @@ class RolloutStatus:
             fields["candidate"] = f"{self.candidate} ({self.weight}% of the traffic)"
         if self.overturned:
             fields["overturned"] = self.overturned
+        if self.backtest:
+            fields["backtest"] = self.backtest
+        if self.routes:
+            fields["fastest route"] = ", or ".join(self.routes)
         rows = [(one.name, one.verdict, one.explanation) for one in self.gates if one.samples]
         gates = [format_table(("gate", "verdict", "evidence"), rows)] if rows else []
         return format_card(f"Deployment {self.name}", fields, *gates)
@@ -74,6 +82,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     """Convert the view of a deployment."""
     from sluice_base.masking import hide_passwords
 
+    from sluice.services.rollouts.routes import format_route
     from sluice.services.rollouts.view import describe_overturned, name_models
 
     uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
@@ -95,6 +104,8 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
             for one in view.get("gates", ())
         ),
         details=view,
+        backtest=render_stored(view["backtest"]["message"]) if "backtest" in view else None,
+        routes=tuple(render_stored(format_route(one)) for one in view.get("routes", ())),
         overturned=render_stored(describe_overturned(dict(view))) or None,
     )
 

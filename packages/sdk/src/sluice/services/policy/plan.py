@@ -44,12 +44,15 @@ from sluice.services.policy.plan_forecast import (
     format_estimate,
 )
 from sluice.services.policy.plan_model import PlannedModel, read_model
+from sluice.services.policy.plan_routes import plan_routes
 from sluice.services.rollouts.hypotheses import (
     describe_harm,
     describe_safety,
     describe_segment_limits,
     describe_trade_off,
 )
+from sluice.services.rollouts.routes import format_route
+from sluice.services.rollouts.status import open_rollouts
 
 Plan = dict[str, Any]
 _ASSUMED_TRAFFIC = LabelTraffic()
@@ -84,7 +87,8 @@ def build_plans(
             hint=Text("add one, or apply its templates with {}", format_hint(target, "apply")),
             code="MissingDeployment",
         )
-    warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
+    existing = set(place.deployments())
+    warn_about_cluster(find_invalid_names(found.deployments, existing))
     plans = []
     for wanted in found.deployments:
         spec = place.in_force(wanted.spec, found.gates)
@@ -93,7 +97,10 @@ def build_plans(
         forecast = partial(
             LabelForecast, traffic=traffic, retention=kept, is_cluster=target.is_cluster
         )
-        plans.append(_build_plan(wanted, spec, target, model, forecast))
+        plan = _build_plan(wanted, spec, target, model, forecast)
+        applied = open_rollouts(target).find(plan["name"]) if plan["name"] in existing else {}
+        routes = plan_routes(plan, spec, applied)
+        plans.append(plan | {"routes": [one.to_dict(target) for one in routes]})
     return plans
 
 
@@ -307,6 +314,8 @@ def list_notes(one: Plan) -> list[str]:
         _format_error_rates(one),
         *_format_view_notes(one),
         *list_warnings(one),
+        *(["Routes to a verdict, fastest first:"] if one["routes"] else []),
+        *(f"  - {format_route(route)}" for route in one["routes"]),
     ]
 
 

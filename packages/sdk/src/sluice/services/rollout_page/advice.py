@@ -110,6 +110,8 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
     waits = [one.status for one in tiles if "wait" in one.status]
     if empty := [one for one in waits if not one["wait"]["samples"]]:
         labels = ", and submit their labels with `sluice ledger label FILE`"
+        if all(map(needs_labels, empty)):
+            return f"Make sure that clients send requests or batches{labels}."
         return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
     if status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits):
         return ""

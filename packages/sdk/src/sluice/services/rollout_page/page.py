@@ -39,7 +39,8 @@ from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
 from sluice.services.rollouts.gate_line import describe_timeout
 from sluice.services.rollouts.preview import describe_preview
-from sluice.services.rollouts.status import STOPPED, build_current_view, open_rollouts
+from sluice.services.rollouts.routes import Route
+from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
 from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
 
 _TONES: Final = {
@@ -96,6 +97,7 @@ class RolloutPage:
     advice: Advice
     alerts: Sequence[Finding]
     """Open incidents and limits of the serving model, the most harmful first."""
+    routes: Sequence[Route] = ()
     timeout: str
     attempt: AttemptPage
     is_current: bool
@@ -180,6 +182,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         else headline,
         advice=choose_advice(view, status, page.tiles, alerts) if is_current else Advice(),
         alerts=alerts,
+        routes=Snapshot(body=body, view=view).routes if is_live else (),
         timeout=describe_timeout(body.get("status") or {}, datetime.now(UTC)) if is_live else "",
         attempt=page,
         is_current=is_current,

@@ -80,6 +80,8 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
     else:
         current = "Stopped here" if record.ending or status else "Running"
     skipped = {*range(last_step + 1, len(plan)), *_find_skipped(record, plan)}
+    if all(one.reason != "Backtested" for one in record.decisions):
+        skipped.update(index for index, step in enumerate(plan) if step.backtest)
     states = ["Skipped" if index in skipped else "Done" for index in range(reached)]
     states += [current] if reached >= 0 else []
     states += ["Not started" if is_running else "Not reached"] * len(rows)

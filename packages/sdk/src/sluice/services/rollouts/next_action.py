@@ -11,6 +11,7 @@ from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
 from sluice.services.rollouts.preview import SIGN_OFF
+from sluice.services.rollouts.routes import BATCH
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
 from sluice.services.rollouts.view import (
     find_condition,
@@ -150,12 +151,16 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
         return
     if status.get("code") in {"WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics"}:
         yield NextAction("restore the data of the gates, and the rollout continues automatically")
+    yield from (NextAction(one.text, one.words) for one in snapshot.routes if one.kind == BATCH)
     yield from (NextAction(line.remedy) for line in lines if line.remedy)
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
     spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
     if any(map(needs_labels, empty)):
-        yield NextAction("send requests, and submit their labels", ("ledger", "label", "FILE"))
+        sent = (
+            "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"
+        )
+        yield NextAction(f"{sent}, and submit their labels", ("ledger", "label", "FILE"))
     if empty and (spent >= FIRST_REQUEST_SECONDS or status.get("pause")):
         yield NextAction("make sure that the deployment receives requests")
     if status.get("code") == PauseReason.INCONCLUSIVE:

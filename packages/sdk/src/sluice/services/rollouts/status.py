@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 
 from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
@@ -16,6 +17,7 @@ from sluice_operator.laptop.home import Home
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
+from sluice.services.rollouts.routes import Route, list_routes
 from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned
 
 PENDING_MESSAGE = "The controller has not processed the latest change yet"
@@ -29,6 +31,13 @@ class Snapshot:
 
     body: Object
     view: RolloutView
+
+    @property
+    def routes(self) -> list[Route]:
+        """The routes to a verdict, fastest first, if the rollout waits for one."""
+        if self.view["phase"] in {STOPPED, "Pending"} or not is_up_to_date(self.body):
+            return []
+        return list_routes(self.body, datetime.fromisoformat(self.view["at"]))
 
     @property
     def is_settled(self) -> bool:
@@ -86,7 +95,7 @@ def build_current_view(target: Target, body: Object) -> RolloutView:
     view = build_view(body) if "status" in body else _pending_view(body)
     if "status" not in body or not is_up_to_date(body):
         view |= {"phase": "Pending", "message": PENDING_MESSAGE}
-    return mark_if_stopped(view, target)
+    return _add_routes(mark_if_stopped(view, target), body, target)
 
 
 def read_snapshot(target: Target, rollouts: Rollouts, name: str) -> Snapshot:
@@ -174,7 +183,12 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
     view = build_view(body)
     if "governance" in view:
         view["governance"]["command"] = target.format_command("approvals", view["name"])
-    return mark_if_stopped(view, target)
+    return _add_routes(mark_if_stopped(view, target), body, target)
+
+
+def _add_routes(view: RolloutView, body: Object, target: Target) -> RolloutView:
+    routes = Snapshot(body=body, view=view).routes
+    return view | {"routes": [one.to_dict(target) for one in routes]} if routes else view
 
 
 def mark_if_stopped(view: RolloutView, target: Target) -> RolloutView:

@@ -71,6 +71,8 @@ class RolloutSummary:
     """Errors, and the governance requirements that are neither met nor waived."""
     notes: Sequence[str]
     action: NextAction | None
+    shortcuts: Sequence[NextAction] = ()
+    """Faster routes to a verdict than the wait for labels."""
 
 
 def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> RolloutSummary:
@@ -97,6 +99,7 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
         blockers=blockers,
         notes=list(_list_notes(snapshot)),
         action=choose_action(snapshot, gates, incidents),
+        shortcuts=[NextAction(one.text, one.words) for one in snapshot.routes if one.is_shortcut],
     )
 
 
@@ -269,10 +272,19 @@ def _list_notes(snapshot: Snapshot) -> Iterator[str]:
     if "stream" in view and not view["stream"]["lagging"]:
         yield f"stream: {view['stream']['message']}"
     for label, one in list_notes(view | {"message": find_condition(view, "Stalled")["message"]}):
-        if one["reason"] == "SkewInconclusive":
+        if label == "backtest":
+            yield from _describe_backtest(snapshot)
+        elif one["reason"] == "SkewInconclusive":
             yield f"{label}: not verified, because some rows differ and the gate has no verdict"
         elif not _is_shown_elsewhere(snapshot, one):
             yield f"{label}: {one['message']}"
+
+
+def _describe_backtest(snapshot: Snapshot) -> Iterator[str]:
+    past = snapshot.view["backtest"]
+    if list_current_gates(snapshot.body):
+        result = f"{past['verdict']} on {past['labels']:,} labels from {past['source']}"
+        yield past["message"] if past["verdict"] == "Inconclusive" else f"backtest: {result}"
 
 
 def _is_shown_elsewhere(snapshot: Snapshot, condition: Object) -> bool:

@@ -70,7 +70,7 @@ def build_view(body: Object) -> RolloutView:
         "modelNames": _collect_model_names(status, roles),
         **({"stream": stream} if (stream := _describe_stream(status)) else {}),
         **({"governance": _describe_governance(status)} if "governance" in status else {}),
-        **{name: status[name] for name in ("accepted", "followUp") if status.get(name)},
+        **{name: status[name] for name in ("accepted", "followUp", "backtest") if status.get(name)},
     }
 
 
@@ -264,8 +264,11 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     In a note, a false `status` marks a problem.
     """
     limit = find_condition(view, "ScalingLimited")
-    scaling = [("scaling", limit | {"status": False})] if limit.get("status") else []
-    return scaling + [
+    notes = [("scaling", limit | {"status": False})] if limit.get("status") else []
+    if (past := view.get("backtest")) and past["message"] not in view["message"]:
+        note = {"type": "Backtest", "reason": past["verdict"], "message": past["message"]}
+        notes.append(("backtest", note | {"status": past["verdict"] == "Safe"}))
+    return notes + [
         (_NOTES[one["type"]], one)
         for one in view["conditions"]
         if one["type"] in _NOTES

@@ -21,6 +21,7 @@ from sluice.services.messages.stored_text import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.progress_log import ProgressLog, list_progress
+from sluice.services.rollouts.routes import format_route
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     Snapshot,
@@ -399,4 +400,8 @@ class _Reporter:
             "Gates need traffic, and a quality gate also needs labels: send them with"
             " `client.predict()` and `client.label()`"
         )
-        return advice, any(idle)
+        routes = (
+            one.to_dict(self._target) for one in Snapshot(body=body, view=view).routes if one.words
+        )
+        others = "".join(f". Or {format_route(one)}" for one in routes)
+        return parse_stored(advice + others), any(idle)

@@ -1,0 +1,160 @@
+"""Recommends the fastest sound routes to a quality verdict, for plans and waiting rollouts."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from sluice_core.api.metric import PAIRED_ONLY
+from sluice_core.api.recording import INPUTS_RECORDED
+from sluice_core.text import format_count
+from sluice_kube.resources import Object, name_of
+from sluice_operator.judge.backtest import MAX_SUBMISSIONS
+from sluice_operator.rollout.gates import VS_ANCHOR
+
+from sluice.services.installation.target import Target
+from sluice.services.messages.durations import format_seconds
+from sluice.services.rollouts.gate_line import MIN_PROGRESS, measure_wait, needs_labels
+
+BATCH, WAIT = "Batch", "Wait"
+_SOON_SECONDS: Final = 6 * 3600
+"""A shorter wait is not worth the work of any other route."""
+
+
+class Route(NamedTuple):
+    """One way to a verdict, as an instruction and the words of its command."""
+
+    kind: str
+    text: str
+    words: Sequence[str] = ()
+
+    @property
+    def is_shortcut(self) -> bool:
+        """Whether this is an optional way to get a verdict sooner."""
+        return self.kind not in {BATCH, WAIT}
+
+    def to_dict(self, target: Target) -> dict[str, Any]:
+        """Return the form that `-o json` prints."""
+        command = target.format_command(*self.words) if self.words else None
+        return {"route": self.kind, "message": self.text, "command": command}
+
+
+def format_route(route: Object) -> str:
+    """Return the instruction and the command of a route in its JSON form."""
+    return str(route["message"]) + (f": `{route['command']}`" if route["command"] else "")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelNeed:
+    """What the Paired gates of a deployment lack, and what could supply it."""
+
+    name: str
+    labels: int
+    """The fewest labels for a verdict."""
+    seconds: float
+    """How long they take to arrive. Infinite if that is unknown."""
+    has_backtest_step: bool
+    backtest: Object
+    """The status of this candidate's backtest, if it has had one."""
+    recorded: int
+    """Recorded rows with a label."""
+    review: str
+    """How many rows of which kind a review needs, or "" if it saves no labels."""
+
+
+def choose_routes(need: LabelNeed) -> list[Route]:
+    """Return the routes, fastest first."""
+    if need.seconds <= _SOON_SECONDS:
+        left = format_seconds(max(need.seconds, 1))
+        return [Route(WAIT, f"wait, because enough labels arrive in about {left}")]
+    review = Route("Review", f"label {need.review} in the review queue", ("review", need.name))
+    routes = [*_list_backtests(need), *([review] if need.review else [])]
+    return routes[::-1] if need.backtest else routes
+
+
+def _list_backtests(need: LabelNeed) -> Iterator[Route]:
+    past, words = need.backtest, ("rollout", "backtest", need.name)
+    if past and (past["verdict"] != "Inconclusive" or past["submission"] >= MAX_SUBMISSIONS):
+        return
+    first = "" if need.has_backtest_step else "add the step `backtest: {}` before the mirror, and "
+    is_tried = past and (past.get("source") or "recorded").startswith("recorded")
+    if need.recorded >= need.labels and not is_tried:
+        text = f"{first}backtest on the {need.recorded:,} recorded rows that have a label"
+        yield Route("RecordedBacktest", text, (*words, "--recorded"))
+    else:
+        rows = "more labelled rows" if past else "labelled rows"
+        text = f"{first}backtest on {rows} that neither model has learned from"
+        yield Route("Backtest", text, (*words, "TABLE"))
+
+
+def build_batch_route(name: str, uri: str) -> Route:
+    """Return the route for a deployment whose gates wait for requests."""
+    model = re.match("models:/([^/@]+)", uri)
+    words = ("rollout", "init", model[1] if model else name, "--batch", "-f", f"{name}-batch.yaml")
+    return Route(
+        BATCH, "if this model only scores batches, write a batch policy and apply it", words
+    )
+
+
+def count_recorded_labels(body: Object) -> int:
+    """Return the operator's latest count, so that a status needs no access to the ledger."""
+    conditions = (body.get("status") or {}).get("conditions", ())
+    text = "".join(one["message"] for one in conditions if one["type"] == INPUTS_RECORDED)
+    found = re.search("([0-9][0-9,]*) labelled", text)
+    return int(found[1].replace(",", "")) if found and "withheld" not in text else 0
+
+
+def list_routes(body: Object, now: datetime) -> list[Route]:
+    """Return the routes for a rollout that waits for its gates."""
+    status, spec = body["status"], body["spec"]
+    if (
+        status.get("code") not in {"WaitingForGates", "Inconclusive"}
+        or status.get("retreat")
+        or not status.get("candidate")
+    ):
+        return []
+    waiting = [one for one in status.get("gates", ()) if "wait" in one]
+    codes = {one["wait"].get("code") for one in waiting}
+    if "NoRequests" in codes:
+        return [build_batch_route(name_of(body), spec["model"]["uri"])]
+    gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
+    is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
+    if not (gates and is_shadow) or codes & {"LivePairs", "DominantUser", "LabelMismatch"}:
+        return []
+    need = LabelNeed(
+        name=name_of(body),
+        labels=max(one["wait"]["minSamples"] for one in gates),
+        seconds=max(_estimate_seconds(one["wait"], measure_wait(status, now)) for one in gates),
+        has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
+        backtest=status.get("backtest") or {},
+        recorded=count_recorded_labels(body),
+        review=_describe_review(gates),
+    )
+    return choose_routes(need)
+
+
+def _is_paired(gate: Object, spec: Object) -> bool:
+    paired = (one["name"] for one in spec.get("gates", ()) if one.get("comparison") == "Paired")
+    name = gate["name"].removesuffix(VS_ANCHOR)
+    return "review" in gate or gate["metric"] in PAIRED_ONLY or name in paired
+
+
+def _estimate_seconds(wait: Object, spent: float | None) -> float:
+    if not (spent and wait["samples"] and "progress" in wait):
+        return inf
+    done: float = min(
+        wait["samples"] / max(wait["minSamples"], 1), max(wait["progress"], MIN_PROGRESS)
+    )
+    left = spent * (1 - done) / done
+    return left if done < 1 and spent + left < wait["timeoutSeconds"] else inf
+
+
+def _describe_review(gates: Sequence[Object]) -> str:
+    """Reviewed rows are chosen by stable and the candidate, so they cannot judge the anchor."""
+    review = gates[0].get("review") or {}
+    noun = {"Disagreements": "disagreement", "Flagged": "flagged row"}.get(review.get("rows", ""))
+    if not (noun and review.get("remaining")) or any(g["name"].endswith(VS_ANCHOR) for g in gates):
+        return ""
+    return f"about {format_count(review['remaining'], noun)}"
