@@ -122,9 +122,10 @@ class Shadow:
             self._require_rows(anchor, _MIN_ANCHOR_SHARE)
         except Exception as error:  # noqa: BLE001 - loading an old pickle can raise anything
             problem = (
-                f"batches do not count, because the anchor {choice.revision} is unusable. Fix it,"
-                " or remove the backtest step until the next promotion to drop the anchor. Then run"
-                f" the batch again. The cause: {describe_failure(error)}"
+                f"batches do not count, because the anchor {choice.revision} is unusable. Fix it"
+                " and run the batch again. To drop it instead, run `sluice rollout backtest` on a"
+                " labelled batch, and then `sluice rollout accept`."
+                f" The cause: {describe_failure(error)}"
             )
             raise BatchError(problem, code="UnusableAnchor") from None
         finally:

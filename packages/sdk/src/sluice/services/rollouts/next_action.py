@@ -156,6 +156,8 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
     spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
+    if any(one["wait"].get("code") == "LivePairs" for one in empty):
+        yield NextAction("send requests or score a batch; no labels are needed")
     if any(map(needs_labels, empty)):
         sent = (
             "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"

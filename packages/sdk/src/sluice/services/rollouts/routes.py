@@ -69,7 +69,9 @@ def choose_routes(need: LabelNeed) -> list[Route]:
     if need.seconds <= _SOON_SECONDS:
         left = format_seconds(max(need.seconds, 1))
         return [Route(WAIT, f"wait, because enough labels arrive in about {left}")]
-    review = Route("Review", f"label {need.review} in the review queue", ("review", need.name))
+    review = Route(
+        "Review", f"label {need.review} in the review queue", ("review", "label", need.name)
+    )
     routes = [*_list_backtests(need), *([review] if need.review else [])]
     return routes[::-1] if need.backtest else routes
 
@@ -118,7 +120,9 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
     waiting = [one for one in status.get("gates", ()) if "wait" in one]
     codes = {one["wait"].get("code") for one in waiting}
     if "NoRequests" in codes:
-        return [build_batch_route(name_of(body), spec["model"]["uri"])]
+        route = build_batch_route(name_of(body), spec["model"]["uri"])
+        restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
+        return [route._replace(text=route.text + restart)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
     if not (gates and is_shadow) or codes & {"LivePairs", "DominantUser", "LabelMismatch"}:
