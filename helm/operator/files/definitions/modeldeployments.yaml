@@ -2557,8 +2557,8 @@ spec:
                           type: integer
                           minimum: 0
                         code:
-                          description: 'A special need or obstacle: Users, Bursts, OtherGates, LivePairs,
-                            DominantUser or LabelMismatch.'
+                          description: 'A special need or obstacle: Users, Bursts, OtherGates, NoRequests,
+                            LivePairs, DominantUser or LabelMismatch.'
                           type: string
                           maxLength: 128
                     review:

@@ -30,6 +30,8 @@ _CALLS: Final = {
     "rollout init": "client.write_deployment({})",
     "rollout init --batch": "client.write_deployment({}, batch=True)",
     "rollout init --batch -f": "client.write_deployment({}, batch=True)",
+    "rollout backtest": "client.backtest({})",
+    "rollout backtest --recorded": "client.backtest({}, recorded=True)",
     "apply": "client.apply()",
     "apply -f": "client.apply({})",
     "predict": "client.predict_batch()",

@@ -41,6 +41,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         has_backtest_step=spec.strategy.backtest is not None,
         backtest={},
         recorded=count_recorded_labels(applied),
+        has_inputs=spec.recording is not None,
         review=""
         if ("anchor" in history[-1] and not needs_requests(spec))
         or not all(one["awaitedIn"] for one in planned)

@@ -60,6 +60,8 @@ class LabelNeed:
     """The status of this candidate's backtest, if it has had one."""
     recorded: int
     """Recorded rows with a label."""
+    has_inputs: bool
+    """Whether inputs are recorded, so that reviewers can see them."""
     review: str
     """How many rows of which kind a review needs, or "" if it saves no labels."""
 
@@ -69,9 +71,8 @@ def choose_routes(need: LabelNeed) -> list[Route]:
     if need.seconds <= _SOON_SECONDS:
         left = format_seconds(max(need.seconds, 1))
         return [Route(WAIT, f"wait, because enough labels arrive in about {left}")]
-    review = Route(
-        "Review", f"label {need.review} in the review queue", ("review", "label", need.name)
-    )
+    words = ("label", need.name) if need.has_inputs else ("export", need.name, "review.csv")
+    review = Route("Review", f"label {need.review} in the review queue", ("review", *words))
     routes = [*_list_backtests(need), *([review] if need.review else [])]
     return routes[::-1] if need.backtest else routes
 
@@ -134,6 +135,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
         backtest=status.get("backtest") or {},
         recorded=count_recorded_labels(body),
+        has_inputs=spec.get("recording") is not None,
         review=_describe_review(gates),
     )
     return choose_routes(need)
@@ -157,8 +159,8 @@ def _estimate_seconds(wait: Object, spent: float | None) -> float:
 
 def _describe_review(gates: Sequence[Object]) -> str:
     """Reviewed rows are chosen by stable and the candidate, so they cannot judge the anchor."""
-    review = gates[0].get("review") or {}
+    review: Object = next((g["review"] for g in gates if g.get("review", {}).get("remaining")), {})
     noun = {"Disagreements": "disagreement", "Flagged": "flagged row"}.get(review.get("rows", ""))
-    if not (noun and review.get("remaining")) or any(g["name"].endswith(VS_ANCHOR) for g in gates):
+    if not noun or any(g["name"].endswith(VS_ANCHOR) for g in gates):
         return ""
     return f"about {format_count(review['remaining'], noun)}"
