@@ -1,11 +1,12 @@
 """The ledger draws the rows that decide a rollout, and keeps their labels apart."""
 
 import json
+from dataclasses import replace
 
 from sluice_ledger import sql_review_draws
 from sluice_ledger.aggregate import pair_chunks
 from sluice_ledger.queries import ReviewedPairsQuery
-from support.ledger.inputs import record_inputs
+from support.ledger.inputs import POLICY, record_inputs
 from support.ledger.pair_log import CANDIDATE, STABLE, read_log
 from support.ledger.review_rows import review_row
 from support.ledger.rollout_reviews import draw, predict
@@ -80,3 +81,13 @@ def test_an_erased_row_leaves_the_queue_and_is_not_drawn_again(ledger):
     draw(ledger)
     ledger.erase_subjects(["eve"])
     assert sorted(list_numbers(draw(ledger, 50))) == list(range(102, 200, 4))
+
+
+def test_the_part_of_a_batch_that_exceeds_the_size_limit_is_drawn_without_inputs(ledger):
+    predict(ledger)
+    for first in (0, 100):
+        ids = [f"r{n}" for n in range(first, first + 100)]
+        record_inputs(
+            ledger, "churn", {"a": ids}, ids=ids, policy=replace(POLICY, max_bytes=10_000)
+        )
+    assert sorted(one.inputs == "{}" for one in draw(ledger, 50)) == [False] * 25 + [True] * 25

@@ -19,6 +19,7 @@ from typing import ClassVar, Final
 from sluice_ledger.aggregate.pair_chunks import unpack_chunk
 from sluice_ledger.monitoring import MAX_INPUTS_BYTES, ReviewReason, ReviewRow
 from sluice_ledger.namespaces import unqualify
+from sluice_ledger.recorded_inputs import RecordingStatus, is_sampled
 from sluice_ledger.rollout_reviews import (
     NO_INPUTS,
     DrawnPair,
@@ -36,6 +37,8 @@ SLICE_ENTRIES = 500_000
 _MOST_SLICES: Final = 10
 _MOST_TRIED: Final = 50_000
 _AT_ONCE: Final = 500
+_BATCH_SECONDS, _UPLOAD_SECONDS = 600, 10
+"""How long a batch may take, and how long after a prediction its inputs may arrive."""
 _SPARE: Final = 20
 """Further rows that are drawn, because the requested number changes with each label."""
 _LOG: Final = (
@@ -85,19 +88,20 @@ class SqlReviewDraws(SqlMonitoring):
             draws, version = read_draws(snapshot, values)
             is_first, pairs = not draws.samples, draws.samples.setdefault(request.sample, [])
             labels = read_labels(snapshot, values, pairs)
-        has_inputs = self.read_recording(name).policy is not None
+        recording = self.read_recording(name)
+        has_inputs = recording.policy is not None
         while has_inputs and not draws.has_inputs and labels and labels.pop() is None:
             pairs.pop()  # recording has just begun, so replace the rows that have no inputs
         if len(pairs) >= request.offered:
             return
         draws.has_inputs = has_inputs
-        found = self._find_rows(name, values, {one.formed for one in pairs}, has_inputs=has_inputs)
+        found = self._find_rows(name, values, {one.formed for one in pairs}, recording)
         more = list(islice(found, request.offered - len(pairs) + _SPARE))
         pairs += self._queue_rows(values, more, is_first=is_first)
         self.put_document(locate_draws(name, request.candidate), draws.model_dump_json(), version)
 
     def _find_rows(
-        self, name: str, values: Values, known: Collection[int], *, has_inputs: bool
+        self, name: str, values: Values, known: Collection[int], recording: RecordingStatus
     ) -> Iterator[_Found]:
         """Yield the pairs that can be reviewed, in a random order."""
         pairs = islice(self._shuffle_pairs(values, known), _MOST_TRIED)
@@ -110,7 +114,9 @@ class SqlReviewDraws(SqlMonitoring):
                     values,
                 )
             rows = {number: _build_row(values, *rest) for number, *rest in stored}
-            rows = self._add_inputs(name, rows) if has_inputs else rows
+            if recording.policy:
+                lost = {at: one for at, one in rows.items() if self._may_be_lost(one, recording)}
+                rows = lost | self._add_inputs(name, rows)
             yield from ((one, rows[one.formed]) for one in some if one.formed in rows)
 
     def _shuffle_pairs(self, values: Values, known: Collection[int]) -> Iterator[DrawnPair]:
@@ -123,6 +129,20 @@ class SqlReviewDraws(SqlMonitoring):
                 pairs = (one for one in _list_pairs(snapshot, part) if one.formed not in known)
                 shuffled = nsmallest(_MOST_TRIED, pairs, key=_hash_pair)
             yield from shuffled
+
+    def _may_be_lost(self, row: ReviewRow, recording: RecordingStatus) -> bool:
+        """Return whether a row must be drawn even without its inputs.
+
+        A full disk or the size limit can remove one end of a sorted batch, which would then never
+        be judged. Rows from well before the oldest stored one are only an earlier period.
+        """
+        assert recording.policy
+        if not (recording.evicted or recording.dropped):
+            return False
+        start = (recording.oldest or 0) - _BATCH_SECONDS * bool(recording.evicted)
+        request = unqualify(self._namespace, row, "request_id").request_id
+        is_due = start <= row.at < self._clock() - _UPLOAD_SECONDS
+        return is_due and is_sampled(request, row.row, recording.policy.sample_rate)
 
     def _add_inputs(self, name: str, rows: dict[int, ReviewRow]) -> dict[int, ReviewRow]:
         """Return the rows that have recorded inputs."""

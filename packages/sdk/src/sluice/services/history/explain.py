@@ -297,6 +297,8 @@ def _format_tally(tally: Tally) -> str:
         format_count(round(sum(sums[column] for sums in tally.cohorts.values())), noun)
         for noun, column in columns.items()
     )
+    if tally.review and (labels := sum(one.labels for one in tally.review.samples.values())):
+        counts += f", and a total of {format_count(labels, 'reviewed row')}"
     return f"{counts} since the start of the attempt" if tally.is_recount else counts
 
 

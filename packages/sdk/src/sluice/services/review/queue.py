@@ -18,7 +18,7 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewReason, ReviewRow
 from sluice_ledger.queries import RolloutQueueQuery
 from sluice_ledger.records import Label
-from sluice_ledger.rollout_reviews import ReviewRequest
+from sluice_ledger.rollout_reviews import NO_INPUTS, ReviewRequest
 from sluice_package.contract import Contract
 
 from sluice.services.installation.ledger_access import open_named_ledger
@@ -97,6 +97,9 @@ class RolloutRows(NamedTuple):
                 "inputs are not recorded, so look them up by request ID, or add `recording: {}` to"
                 " the deployment's spec"
             )
+        elif lacking := sum(row.inputs == NO_INPUTS for row in self.waiting):
+            rows = format_count(lacking, "row")
+            parts.append(f"the inputs of {rows} were lost, so look them up by request ID")
         return "; ".join(parts)
 
 
