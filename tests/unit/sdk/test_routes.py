@@ -42,7 +42,7 @@ def record(labelled, **more):
         ({"backtest": UNDECIDED | {"verdict": "Safe"}}, "Review"),
         ({"gates": [GATE | {"wait": WAIT | {"samples": 1000}}]}, "Wait"),
         ({"gates": [GATE | {"review": {"rows": "Random", "remaining": 2000}}]}, "Backtest"),
-        ({"gates": [REVIEWED, GATE | {"name": "quality-vs-anchor"}]}, "Backtest"),
+        ({"gates": [REVIEWED, GATE | {"name": "quality-vs-anchor"}]}, "Backtest Review"),
         ({"gates": [REVIEWED, {"wait": {"code": "NoRequests"}}]}, "Batch"),
         ({"gates": [GATE | {"wait": WAIT | {"code": "LivePairs"}}]}, ""),
         ({"traffic": {"mirrorPercent": 0}}, ""),

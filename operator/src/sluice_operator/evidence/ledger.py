@@ -642,7 +642,8 @@ class LedgerEvidence:
         """Publish the labels that a rollout needs. After an error, the next call retries."""
         if name not in self._requests and not any(one.review for one in questions):
             return
-        body, now = next(filter(None, map(_format_review_request, questions)), ""), time.monotonic()
+        bodies = map(_format_review_request, reversed(questions))  # an anchor's gate goes first
+        body, now = next(filter(None, bodies), ""), time.monotonic()
         sent, due = self._requests.setdefault(name, ("unknown", now))
         if sent == body and (now < due or not body):
             return

@@ -15,8 +15,14 @@ from sluice_operator.judge.e_values import FloatArray
 from sluice_operator.judge.pairs import table
 from sluice_operator.rollout.backtest import accepts_backtest, find_required_gates
 from sluice_operator.rollout.batches import needs_requests
-from sluice_operator.rollout.gates import VS_ANCHOR, find_enforced_gates, get_gate_state
+from sluice_operator.rollout.gates import (
+    VS_ANCHOR,
+    build_hypotheses,
+    find_enforced_gates,
+    get_gate_state,
+)
 from sluice_operator.rollout.queries import build_queries
+from sluice_operator.rollout.reviews import build_review_queries, build_review_query
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import Status
 
@@ -53,9 +59,14 @@ def build_anchor_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
     """Return the queries, which must run after those of the spec so that they miss no batch."""
     if not (status.anchor and (gates := tuple(_copy_gates(spec, status).values()))):
         return ()
+    known = add_anchor_gates(
+        spec, status, tuple(Window(gate=g.name) for g in (*spec.gates, *gates))
+    )
+    reviews = {gate.name: build_review_query(build_hypotheses(gate)) for gate in gates}
+    reviews |= build_review_queries(known, status)
     return tuple(
         replace(one, stable=status.anchor.name + ANCHOR_REVISION, only_copies=False, is_split=False)
-        for one in build_queries(spec.model_copy(update={"gates": gates}), status)
+        for one in build_queries(spec.model_copy(update={"gates": gates}), status, reviews)
         if one.tally
     )
 

@@ -1,5 +1,7 @@
 """Build the queries that the gates of a deployment send to their evidence sources."""
 
+from collections.abc import Mapping
+
 from sluice_core.api.metric import (
     ERROR_METRICS,
     PAIRED_ONLY,
@@ -12,7 +14,7 @@ from sluice_core.api.v1alpha1 import (
     Spec,
 )
 from sluice_core.phase import Phase
-from sluice_core.tally import ModelObjective, TallyQuery
+from sluice_core.tally import ModelObjective, ReviewQuery, TallyQuery
 from sluice_core.types import Counters, GateQuery, Kpi, Revision
 
 from sluice_operator.judge.pair_evidence import Concern
@@ -33,12 +35,15 @@ from sluice_operator.rollout.users import (
 )
 
 
-def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
+def build_queries(
+    spec: Spec, status: Status, reviews: Mapping[str, ReviewQuery] | None = None
+) -> tuple[GateQuery, ...]:
     """Return the current queries for the evidence sources. Empty if no revision is judged.
 
     Args:
         spec: Completed by `apply_defaults`.
         status: The current status.
+        reviews: The review queries, if the spec has only some of the gates.
     """
     judged, against = status.evidence_revision, status.stable
     if judged is None or against is None:
@@ -53,7 +58,7 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
     only_copies = _is_only_mirrored(spec, status, judged)
     columns = {name: list_columns(state.evidence) for name, state in status.gates.items()}
     tagged = tuple(sorted({one for gate in spec.gates for one in columns.get(gate.name, ())}))
-    reviews = build_review_queries(spec, status)
+    reviews = build_review_queries(spec, status) if reviews is None else reviews
     return tuple(
         GateQuery(
             gate=gate.name,

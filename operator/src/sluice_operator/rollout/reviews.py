@@ -23,7 +23,7 @@ def build_review_queries(spec: Spec, status: Status) -> Mapping[str, ReviewQuery
     steps = (step.analysis for step in spec.strategy.plan if step.analysis)
     may_start = status.on_trial and any(states.keys() & step.gates for step in steps)
     queries = {
-        name: _build_query(state.test)
+        name: build_review_query(state.test)
         for name, state in states.items()
         if may_start or (state.evidence.paired and state.evidence.paired.review)
     }
@@ -60,7 +60,8 @@ def find_requesting_gate(spec: Spec, status: Status) -> str:
 
 
 @lru_cache(maxsize=4096)
-def _build_query(test: GateHypotheses) -> ReviewQuery:
+def build_review_query(test: GateHypotheses) -> ReviewQuery:
+    """Return the query of a gate that requests no rows."""
     nothing = Sample(cohorts=np.zeros((1, 6)), values=np.zeros(6), rows=0.0)
     stable, candidate, constant = MEASURES[test.kind].build_gain(test, nothing, test.margin)
     return ReviewQuery(gain=(stable, candidate, constant))

@@ -12,6 +12,7 @@ from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Wi
 from sluice_operator.judge.e_values import BoolArray
 from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
+from sluice_operator.rollout.gates import VS_ANCHOR
 from sluice_operator.rollout.objective import AMOUNT
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
@@ -76,9 +77,11 @@ class ShadowRollout:
 
     def review(self, most: int, skips: BoolArray | None = None) -> int:
         """Label up to `most` rows of the review queue, and return how many were looked at."""
-        assert self._log
         queries = build_queries(self.passes[-1].spec, self.status)
-        return sum(self._log.review(one, self.seconds, most, skips) for one in queries)
+        logs = (
+            (self._anchor if one.gate.endswith(VS_ANCHOR) else self._log, one) for one in queries
+        )
+        return sum(log.review(one, self.seconds, most, skips) for log, one in logs if log)
 
     def act(self, verb: ActionVerb) -> None:
         """Execute a user's action on the judged revision, or else on stable."""

@@ -23,6 +23,7 @@ class GateStatus:
         explanation: The evidence in words.
         concern: A finding that stops the rollout until it is resolved or accepted, such as
             `FlagsMoved`, or None.
+        remaining_reviews: About how many more rows of the review queue the gate needs labelled.
     """
 
     name: str
@@ -30,6 +31,7 @@ class GateStatus:
     samples: int
     explanation: str = field(repr=False)
     concern: str | None = field(default=None, repr=False)
+    remaining_reviews: int = field(default=0, repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +102,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
                 samples=one.get("samples", 0),
                 explanation=render_stored(one["explanation"]),
                 concern=one.get("concern"),
+                remaining_reviews=one.get("review", {}).get("remaining", 0),
             )
             for one in view.get("gates", ())
         ),

@@ -90,3 +90,14 @@ def test_pairs_without_requests_are_reported_with_the_batch_policy():
     slo = status.gates["slo"]
     slo = replace(slo, evidence=replace(slo.evidence, samples=1))
     assert not describe(replace(status, gates={**status.gates, "slo": slo}))
+
+
+def test_the_review_queue_also_requests_disagreements_with_the_anchor():
+    rollout, _ = with_anchor()
+    release(rollout, delay(losing(0), where=True), delay(losing(4), where=True))
+    rollout.advance(60)
+    (query,) = (one for one in rollout.passes[-1].queries if one.review and one.review.needed)
+    assert query.stable.endswith(".anchor")
+    while not rollout.status.pause and rollout.review(100):
+        rollout.advance(60)
+    assert "quality-vs-anchor proved" in rollout.status.message

@@ -189,3 +189,10 @@ def test_a_regression_is_judged_on_a_random_sample():
     rollout = start(amounts(), {"metric": "MeanSquaredError", "minSamples": 2_000}, AMOUNT)
     assert (review(rollout), rollout.outcome) == (2_000, "Healthy")
     assert "2,000 reviewed random rows" in rollout.findings
+
+
+def test_reviews_resume_a_shadow_that_has_timed_out():
+    rollout = start(classes(0.01, 0.01), objective=MANY_CLASSES).wait(200 * HOUR)
+    assert rollout.outcome == "Inconclusive"
+    rollout.review(100)
+    assert rollout.wait(60).outcome == "Healthy"

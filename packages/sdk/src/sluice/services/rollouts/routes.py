@@ -158,9 +158,8 @@ def _estimate_seconds(wait: Object, spent: float | None) -> float:
 
 
 def _describe_review(gates: Sequence[Object]) -> str:
-    """Reviewed rows are chosen by stable and the candidate, so they cannot judge the anchor."""
     review: Object = next((g["review"] for g in gates if g.get("review", {}).get("remaining")), {})
     noun = {"Disagreements": "disagreement", "Flagged": "flagged row"}.get(review.get("rows", ""))
-    if not noun or any(g["name"].endswith(VS_ANCHOR) for g in gates):
+    if not noun:
         return ""
     return f"about {format_count(review['remaining'], noun)}"
