@@ -72,6 +72,7 @@ def test_a_rollout_is_decided_by_labelling_its_disagreements(browser, tmp_path):
                 laptop.url("late"), json=body, headers={"x-request-id": str(first)}
             ).raise_for_status()
         laptop.until(lambda seen: "4,000 predictions" in seen["message"], "late")
+        assert 0 < client.rollout("late").status().gates[0].remaining_reviews < 100
 
         def is_decided():
             return "approval" in laptop.view("late")["message"]

@@ -58,7 +58,7 @@ def describe(rollout):
     """Return the line of each gate, as terminals and the console show it."""
     own, status = rollout.passes[-1].spec, rollout.status
     gates = [gate_to_dict(one, status.gates.get(one.name)) for one in own.gates]
-    shown = add_waits(own, status, gates)
+    shown = add_waits(own, status, gates, rollout.passes[-1].seen.now)
     return {one["name"]: describe_gate(one, {"phase": status.phase}).text for one in shown}
 
 

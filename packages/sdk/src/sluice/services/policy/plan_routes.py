@@ -33,7 +33,6 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         return []
     planned = [one for one in plan["gates"] if spec.gate(one["name"]) in gates]
     counts = (one["labelsNeeded"][0]["labels"] or 0 for one in planned if one["labelsNeeded"])
-    history = (applied.get("status") or {}).get("history") or [{}]
     need = LabelNeed(
         name=plan["name"],
         labels=max(0, *counts, *(one.min_samples for one in gates)),
@@ -42,10 +41,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         backtest={},
         recorded=count_recorded_labels(applied),
         has_inputs=spec.recording is not None,
-        review=""
-        if ("anchor" in history[-1] and not needs_requests(spec))
-        or not all(one["awaitedIn"] for one in planned)
-        else _describe_review(gates),
+        review=_describe_review(gates) if all(one["awaitedIn"] for one in planned) else "",
     )
     batch = [build_batch_route(need.name, spec.model.uri)] if needs_requests(spec) else []
     return choose_routes(need) + ([] if spec.stream else batch)

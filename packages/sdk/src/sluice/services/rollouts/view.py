@@ -183,7 +183,7 @@ def _gate_to_dict(gate: Mapping[str, Any]) -> dict[str, Any]:
         "error": gate.get("error", ""),
         **{
             name: gate[name]
-            for name in ("segments", "unjudgedColumns", "concern", "warningCode")
+            for name in ("segments", "unjudgedColumns", "concern", "warningCode", "review")
             if name in gate
         },
     }
