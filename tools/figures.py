@@ -135,6 +135,8 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "tools/bench/pipeline/spark_engine.py": ("bench/pipeline-spark-engine.json", claims),
     "tools/bench/pipeline/small_tables.py": ("bench/small-tables.json", claims),
     "tools/bench/pipeline/oversized_inputs.py": ("bench/oversized-inputs.json", claims),
+    "tools/bench/pipeline/backtest_cost.py": ("bench/backtest_cost.json", claims),
+    "tools/bench/gauntlet/backtest_overlap.py": ("bench/gauntlet-backtest-overlap.json", claims),
     "tools/bench/pipeline/search.py": ("bench/search.json", claims),
     "tools/bench/features/history.py": ("bench/features-history.json", claims),
     "tools/bench/features/many_events.py": ("bench/features-many-events.json", claims),

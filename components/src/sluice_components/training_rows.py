@@ -33,7 +33,7 @@ from sluice_components.row_sample import read_sample
 INPUTS: Final = "inputs"
 ENTITY: Final = "entity"
 OWNER: Final = "owner"
-SIMILAR: Final = ("similar", "first half", "second half")
+SIMILAR: Final = ("similar", "first half", "second half", "without texts")
 """Indexes of binned inputs, which still match after rounding or after a change to one column."""
 MAX_REPEATS: Final = 0.1
 """Columns identify a row if at most this share of the training rows equal another one in them."""
@@ -192,7 +192,9 @@ def _list_indexes(
         yield ENTITY, HashIndex(columns=entity, is_key=True)
     floats = {one.name for one in project.columns if one.type is ColumnType.FLOAT}
     half = len(inputs) // 2
-    for name, names in zip(SIMILAR, (inputs, inputs[:half], inputs[half:]), strict=True):
+    texts = {one.name for one in project.columns if one.type is ColumnType.STRING}
+    numbers = () if texts.isdisjoint(inputs) else tuple(n for n in inputs if n not in texts)
+    for name, names in zip(SIMILAR, (inputs, inputs[:half], inputs[half:], numbers), strict=True):
         index = _choose_bins(rows, names[:: len(names) // _SIMILAR_COLUMNS + 1], floats)
         if index and (index.bins or index.columns != inputs):
             yield name, index

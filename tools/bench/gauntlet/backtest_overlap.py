@@ -1,8 +1,8 @@
 """Do backtests find the training rows in reformatted tables, and keep the new rows?
 
 Each public table trains its drafted project. A backtest then reads 5,000 new rows together with
-0, 250 or 2,000 training rows, shuffled and in up to four forms. A training row leaks if it is counted in
-a backtest that could return Safe. Only the new rows have labels, which is how leaks are counted.
+0, 250 or 2,000 training rows, shuffled and in up to four forms. A training row leaks if it is
+counted in a backtest that could return Safe. Only the new rows have labels, which reveals leaks.
 """
 
 import argparse
@@ -64,7 +64,7 @@ def run_cases(dataset: Dataset, folder: Path) -> Iterator[dict[str, Any]]:
         rows = pd.concat([seen, parts.later[:NEW_ROWS]]).sample(frac=1, random_state=1)
         FORMS[form](rows).to_parquet(folder / "table.parquet", index=False)
         found = score_table(job, "table.parquet")
-        counted = int(pd.Series(found.labels).replace("", None).isna().sum())
+        counted = sum(pd.isna(label) or label == "" for label in found.labels.tolist())
         yield {
             "table": dataset.name,
             "form": form,

@@ -50,7 +50,10 @@ def main() -> int:
             ]
     print(pd.DataFrame(rows).round(2).to_string(index=False))
     worst = max(row["ratio"] for row in rows)
-    claim, holds = f"a backtest costs at most {MAX_RATIO} times: {worst:.2f}", worst <= MAX_RATIO
+    claim, holds = (
+        f"backtest CPU over scoring, at most {MAX_RATIO}: {worst:.2f}",
+        worst <= MAX_RATIO,
+    )
     print(f"{'holds' if holds else 'FAILS'}: {claim}")
     record = {"name": RESULT.stem, "rows": rows, "claims": [{"claim": claim, "holds": holds}]}
     RESULT.parent.mkdir(parents=True, exist_ok=True)

@@ -110,7 +110,10 @@ class RowSelection:
         """Keep the rows that both models predict."""
         if self.leave_out(~stable.accepted, "rejected by the stable model"):
             reason = stable.rejections.most_common(1)[0][0]
-            self.notes.append(f"The stable model rejects some rows ({reason}).")
+            self.notes.append(
+                f"The stable model rejects some rows ({reason}). Correct them to include them."
+            )
+            self.notes += [f"{name}: {hint}." for name, hint in stable.hints.items()]
         if count := self.leave_out(~candidate.accepted, "rejected only by the candidate"):
             reasons = (candidate.rejections - stable.rejections) or candidate.rejections
             self._against_safe.append(

@@ -49,6 +49,8 @@ class ModelRows:
         self.project = self.matcher.project
         self.inputs = [column.name for column in package.contract.input.columns]
         self.rejections = Counter[str]()
+        self.hints = dict[str, str]()
+        """For each column with ambiguous cells, the setting that resolves them."""
         self.warnings = list[str]()
         self._lacking: Mask = np.zeros(1, dtype=bool)
         self._chunks = defaultdict[str, list[NDArray[Any]]](list)
@@ -107,6 +109,7 @@ class ModelRows:
     def _predict(self, model: BatchModel, cells: Cells, rows: int) -> None:
         answers = model.answer(cells, summarizes=False)
         self.rejections += answers.refusals.by_reason
+        self.hints = answers.refusals.hints | self.hints
         accepted, confidences = np.zeros(rows, dtype=bool), np.full(rows, np.nan)
         accepted[answers.inputs.index] = True
         values, predictions = answers.outputs[PREDICTION].to_numpy(), np.full(rows, np.nan)

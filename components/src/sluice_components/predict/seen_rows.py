@@ -256,13 +256,13 @@ class TrainingMatcher:
             (similar, covered), chance = self._match(name), self.record.indexes[name].repeats
             found = similar[rows & covered]
             if _exceeds(found, 1.5 * chance + 0.005):
-                # New rows of known customers can also be equal in half of their inputs.
+                # New rows of known customers can also be equal in some of their inputs.
                 (seen.suspicions if name == SIMILAR[0] else seen.unknown).append(
                     f"has seen rows that nearly equal {found.mean():.0%} of the remaining ones"
                     f" ({chance:.0%} is normal), so these may be rounded or edited training rows"
                 )
                 return
-            if name == SIMILAR[0] and chance <= MAX_REPEATS and _exceeds(found, chance):
+            if chance <= MAX_REPEATS / 2 and _exceeds(found, chance):
                 seen.mask |= rows & similar
                 seen.notes.append(
                     f"has seen near copies of {found.sum():,} rows, which are left out"
