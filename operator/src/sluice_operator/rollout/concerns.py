@@ -19,6 +19,7 @@ from sluice_operator.rollout.gates import (
     find_blocking,
     find_enforced_gates,
     find_objectives,
+    name_baseline,
 )
 from sluice_operator.rollout.status import GateState, Status
 
@@ -163,7 +164,8 @@ def accept_concerns(status: Status, concerns: Concerns) -> Status:
 def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Message:
     """Describe each concern with the figures of both models."""
     text = "; ".join(
-        f"gate {name} {FINDINGS[concern]} ({_format_figures(states[name], concern)})"
+        f"gate {name} {FINDINGS[concern]}"
+        f" ({name_baseline(name, _format_figures(states[name], concern))})"
         for name, concern in concerns.items()
     )
     return Message("Concerns", text, gates=tuple(concerns), concerns=tuple(concerns.values()))

@@ -284,8 +284,14 @@ def test_only_a_proven_gain_moves_the_anchor(rollout):
     assert (rollout.status.stable.uri, rollout.status.anchor) == ("sim://4", None)
 
 
-def test_an_anchor_that_does_not_load_needs_an_acceptance(rollout):
+@pytest.mark.parametrize("has_batches", [False, True])
+def test_an_anchor_that_does_not_load_needs_an_acceptance(rollout, has_batches):
     rollout.release(EQUAL)
+    if has_batches:
+        read = rollout.windows
+        rollout.windows = lambda *asked: tuple(
+            replace(one, error="unusable") if "anchor" in one.gate else one for one in read(*asked)
+        )
     rollout.begin(EQUAL)
     rollout.submit(draw_rows(0, 0, seed=1, anchor_problem="model.pkl is missing"))
     assert "model.pkl is missing" in rollout.status.pause.message

@@ -109,7 +109,7 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
     """Promise progress only while every awaited gate is counting."""
     waits = [one.status for one in tiles if "wait" in one.status]
     if any(one["wait"].get("code") == "LivePairs" for one in waits):
-        return "Make sure that clients send requests or batches. No labels are needed."
+        return "Send requests or score a batch. No labels are needed."
     if empty := [one for one in waits if not one["wait"]["samples"]]:
         labels = ", and submit their labels with `sluice ledger label FILE`"
         if all(map(needs_labels, empty)):

@@ -5,7 +5,7 @@ from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_operator.judge.pairs.recall import HALF, MANY_TIMES, SLACK, compute_flag_limits
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
-from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.gates import build_hypotheses, name_baseline
 
 ANY_AMOUNT = " (even slightly)"
 """Qualifies a hypothesis of harm that has no tolerance."""
@@ -144,7 +144,7 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
         ),
     }
     if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
-        return text
+        return name_baseline(gate.name, text)
     noun, rows = METRICS[gate.metric].noun, of_class and f" on rows{of_class}"
     if gate.comparison is Comparison.PAIRED:
         return (

@@ -40,6 +40,7 @@ _REPLACED: Final = frozenset(
 """The codes of messages whose content is in the outcome, the gates or the next action."""
 _ACTIVITIES: Final[dict[str, str]] = {
     "WaitingForApproval": "is waiting for approval to continue",
+    "WaitingForBacktest": "is waiting for its backtest",
     "WaitingForSignOff": "is waiting for a tester's sign-off",
     "WaitingForMetricsSource": "gets no traffic until its gates receive data",
     "WaitingForMetrics": "is waiting, because a gate receives no data",
