@@ -180,7 +180,8 @@ class Shadow:
         """Return a hash of each row's person, ID or inputs, which is the same in every batch."""
         inputs = self.stable.select_scores(np.ones_like(self.stable.accepted)).hashes
         # Different people can have equal inputs.
-        keys = mix_hashes(inputs, pd.Series(inputs).groupby(inputs).cumcount().to_numpy(np.uint64))
+        earlier = pd.Series(inputs).groupby(inputs).cumcount()
+        keys = mix_hashes(inputs, np.asarray(earlier, dtype=np.uint64))
         self._note_challenger(ledger, keys)
         ids = [one for one in map(self.stable.find, ("entity", "owner")) if one is not None]
         if name := self.job.subject:

@@ -60,7 +60,7 @@ class ShadowRollout:
 
     def start(self, pairs: SimulatedPairs, anchor: SimulatedPairs | None = None) -> None:
         """Start the rollout of a new candidate. Batches also have its pairs with the anchor."""
-        self._anchor = anchor and SimulatedPairLog(anchor)
+        self._anchor = SimulatedPairLog(anchor) if anchor else None
         model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
         self.spec = self.spec.model_copy(update={"model": model})
         self._log, self.seconds, self.backtest = SimulatedPairLog(pairs), 0, None
