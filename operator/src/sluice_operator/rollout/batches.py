@@ -12,6 +12,7 @@ from sluice_operator.rollout.status import Status
 
 _SCRAPE_SECONDS = 20
 """How long after its prediction a request usually appears in the metrics."""
+_NO_SERIES = "has received a request"
 _IDLE = timedelta(hours=1)
 
 
@@ -33,7 +34,9 @@ def find_gates_without_requests(spec: Spec, status: Status, now: datetime) -> tu
     if all(one.tally.now < _SCRAPE_SECONDS for one in paired) and status.time_in_step(now) < _IDLE:
         return ()
     awaited = find_awaited_gates(spec, status)
-    return tuple(name for name, one in states.items() if name in awaited and not one.error)
+    # Prometheus may have no series before the first request.
+    idle = (name for name, one in states.items() if not one.error or _NO_SERIES in one.error)
+    return tuple(name for name in idle if name in awaited)
 
 
 def describe_missing_requests(spec: Spec, status: Status, now: datetime) -> str:

@@ -88,6 +88,12 @@ def test_pairs_without_requests_are_reported_with_the_batch_policy():
     status = rollout.status
     assert "rollout init model --batch" in describe(status)
     slo = status.gates["slo"]
+    for error, is_idle in (
+        ("check that the revision has received a request", True),
+        ("503", False),
+    ):
+        gates = {**status.gates, "slo": replace(slo, error=error)}
+        assert bool(describe(replace(status, gates=gates))) == is_idle
     slo = replace(slo, evidence=replace(slo.evidence, samples=1))
     assert not describe(replace(status, gates={**status.gates, "slo": slo}))
 

@@ -149,9 +149,9 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     status = snapshot.body["status"]
     if not status.get("candidate") or status.get("retreat"):
         return
+    yield from (NextAction(one.text, one.words) for one in snapshot.routes if one.kind == BATCH)
     if status.get("code") in {"WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics"}:
         yield NextAction("restore the data of the gates, and the rollout continues automatically")
-    yield from (NextAction(one.text, one.words) for one in snapshot.routes if one.kind == BATCH)
     yield from (NextAction(line.remedy) for line in lines if line.remedy)
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]

@@ -19,6 +19,7 @@ from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.gate_line import MIN_PROGRESS, measure_wait, needs_labels
 
 BATCH, WAIT = "Batch", "Wait"
+_WAITS: Final = ("WaitingForGates", "Inconclusive")
 _SOON_SECONDS: Final = 6 * 3600
 """A shorter wait is not worth the work of any other route."""
 
@@ -113,7 +114,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
     """Return the routes for a rollout that waits for its gates."""
     status, spec = body["status"], body["spec"]
     if (
-        status.get("code") not in {"WaitingForGates", "Inconclusive"}
+        status.get("code") not in {*_WAITS, "WaitingForMetrics", "NoMetrics"}
         or status.get("retreat")
         or not status.get("candidate")
     ):
@@ -126,7 +127,8 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         return [route._replace(text=route.text + restart)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
-    if not (gates and is_shadow) or codes & {"LivePairs", "DominantUser", "LabelMismatch"}:
+    has_obstacle = codes & {"LivePairs", "DominantUser", "LabelMismatch"}
+    if has_obstacle or not (gates and is_shadow and status["code"] in _WAITS):
         return []
     need = LabelNeed(
         name=name_of(body),
