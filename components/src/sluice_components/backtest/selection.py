@@ -13,7 +13,7 @@ from sluice_components.backtest.labels import Labels
 from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
 from sluice_components.plural import format_count
-from sluice_components.predict.model_rows import CANDIDATE, ModelRows
+from sluice_components.predict.model_rows import CANDIDATE, STABLE, ModelRows
 from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
 
 _MAX_INVALID_LABELS: Final = 0.01
@@ -94,7 +94,10 @@ class RowSelection:
         if not self.kept.any():
             self.notes.append(f"No row is left that is new to {model.role}. {_USE_NEW_ROWS}")
             return
-        doubts = self._against_safe if model.role == CANDIDATE else self._against_harm
+        # Rows that favour the anchor can only pause a rollout, so they need no more than a note.
+        doubts = {CANDIDATE: self._against_safe, STABLE: self._against_harm}.get(
+            model.role, self.notes
+        )
         doubts += [f"{who} {one}. {_USE_NEW_ROWS}" for one in seen.suspicions]
         if is_vouched:
             self.notes += [f"{who} {one}. The rows are assumed unseen." for one in seen.unknown]

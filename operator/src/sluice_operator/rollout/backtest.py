@@ -120,7 +120,7 @@ def _judge(gate: Gate, status: Status, backtest: Backtest, *, is_required: bool)
         evidence=Evidence(segments=tuple(columns)),
     )
     if sums is None:
-        return replace(found, obstacle="; ".join(backtest.against_safe) or _OUTDATED)
+        return replace(found, obstacle=_join(backtest.against_safe) or _OUTDATED)
     has_anchor = is_required and status.anchor is not None and not status.has_accepted(gate.name)
     earlier = 0.0 if has_anchor else get_earlier_loss(status, gate.name, state)
     evidence = update_pairs(test, found.evidence, sums.stable, earlier)
@@ -150,10 +150,10 @@ def _apply_doubts(found: GateBacktest) -> GateBacktest:
     facts, evidence = found.facts, found.evidence
     concern = evidence.paired.concern if evidence.paired else None
     if facts.against_harm and (concern or evidence.verdict is Verdict.HARM):
-        return _withhold(found, "; ".join(facts.against_harm), None)
+        return _withhold(found, _join(facts.against_harm), None)
     reasons = (*facts.against_safe, *([_WORN_OUT] if facts.submission > MAX_SUBMISSIONS else []))
     if reasons and evidence.verdict is not Verdict.HARM:
-        return _withhold(found, "; ".join(reasons), concern)
+        return _withhold(found, _join(reasons), concern)
     return found
 
 
@@ -223,3 +223,7 @@ def _check_live(status: Status, state: GateState) -> GateBacktest | None:
         None if is_dominated(state) else check_live_pairs(past.test, past.evidence, state.evidence)
     )
     return past if found is None and past.matches_live else replace(past, matches_live=found)
+
+
+def _join(reasons: tuple[str, ...]) -> str:
+    return ". ".join(one.removesuffix(".") for one in reasons)

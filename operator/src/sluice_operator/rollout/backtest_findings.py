@@ -42,7 +42,7 @@ class BacktestFinding:
         labels = f" on {format_count(self.facts.labels, 'label')}" if self.facts.labels else ""
         result = "found a trade-off" if self.verdict == TRADE_OFF else f"is {self.verdict}"
         result = "proved harm" if self.verdict == Verdict.HARM else result
-        text = f"The backtest{labels} {result}: {self.reason}"
+        text = f"The backtest{labels} {result}: {self.reason.removesuffix('.')}"
         return Message("Backtested", text, verdict=self.verdict, labels=self.facts.labels)
 
 

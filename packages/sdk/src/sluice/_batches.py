@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from sluice_components.predict.progress import OnRows
 
 _BACKTEST_ARGUMENTS = {
-    **{f"--{name}": name for name in ("model", "query", "label", "time", "since", "base")},
+    **ARGUMENTS,
+    **{f"--{name}": name for name in ("model", "label", "time", "since")},
     "--recorded": "recorded=True",
     "--assume-unseen": "assume_unseen=True",
 }
@@ -135,6 +136,7 @@ class Batches(Models):
         *,
         model: ModelReference | None = None,
         query: str = "",
+        source_options: Mapping[str, Any] | None = None,
         label: str = "",
         time: str = "",
         since: str | date | None = None,
@@ -153,6 +155,7 @@ class Batches(Models):
                 backtest step, or else to the recorded inputs or the project's source.
             model: Defaults to the candidate, or else to the newest version.
             query: A SELECT statement or a table name, if `data` is a database.
+            source_options: Keys of a project's `source`, such as `sheet`.
             label: The column with the labels. Defaults to the model's target.
             time: The column with each row's time. Defaults to that of the model's project.
             since: The day, time or age, such as `30d`, from which rows are used.
@@ -183,6 +186,7 @@ class Batches(Models):
             options = BacktestOptions(
                 table="" if data is None else to_location(data, "data"),
                 query=query,
+                keys=format_source("", source_options),
                 label=label,
                 time=time,
                 since=parse_range(since, None)[0],

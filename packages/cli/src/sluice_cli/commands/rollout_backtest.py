@@ -10,6 +10,7 @@ from sluice_cli.options import (
     OutputOption,
     WorkspaceOption,
     complete_deployment,
+    parse_pairs,
     with_target_excluding,
 )
 
@@ -29,6 +30,12 @@ def backtest(  # noqa: PLR0913 - one argument per option
         ),
     ] = "",
     query: Annotated[str, typer.Option(help="table name or SELECT statement for a database")] = "",
+    source: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="KEY=VALUE", help="a format option, such as sheet=2026; may be repeated"
+        ),
+    ] = None,
     label: Annotated[
         str, typer.Option(help="column with the labels", show_default="the target")
     ] = "",
@@ -70,6 +77,7 @@ def backtest(  # noqa: PLR0913 - one argument per option
     options = BacktestOptions(
         table=table,
         query=query,
+        keys=dict(parse_pairs(source, "--source", "KEY")),
         label=label,
         time=time,
         since=parse_range(since or None, None)[0],

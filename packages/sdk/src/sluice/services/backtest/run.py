@@ -1,8 +1,8 @@
 """Runs a backtest in this process: opens the models, scores the rows and submits them."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -37,6 +37,7 @@ from sluice_package.segments import read_segments
 
 from sluice.services.backtest.judging import Trial, count_labels, submit
 from sluice.services.backtest.result import BacktestResult
+from sluice.services.project import parse_source
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +46,8 @@ class BacktestOptions:
 
     table: str = ""
     query: str = ""
+    keys: Mapping[str, str] = field(default_factory=dict)
+    """Format options of the table, as on the command line."""
     label: str = ""
     time: str = ""
     since: datetime | None = None
@@ -189,7 +192,11 @@ def _list_sources(
     job: BacktestJob, options: BacktestOptions, place: Place, name: str
 ) -> Iterator[Callable[[], ScoredRows]]:
     if options.table:
-        yield partial(score_table, job, options.table, options.query or None)
+        given = {**options.keys, "path": options.table} | (
+            {"query": options.query} if options.query else {}
+        )
+        path = {"path": options.table.removeprefix("sqlite:///")}
+        yield partial(score_table, job, parse_source(given, Path()).model_copy(update=path))
         return
     if options.recorded or place.spec.recording:
         yield partial(score_recorded, job, place.ledger, name)
