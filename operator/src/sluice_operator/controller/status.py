@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from sluice_base.times import format_micro_timestamp, format_timestamp
+from sluice_core.api.recording import INPUTS_RECORDED
 from sluice_core.api.status import MAX_BACKTEST_NOTES, MAX_SHOWN_SEGMENTS, RegistryStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.backtest import WAITING
@@ -108,12 +109,14 @@ class StatusView:
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
         serving = self.seen.serving
         failures = serving.error, serving.route_error, self.stall.message, *troubles
-        access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
+        texts = (
+            c.message for c in external.conditions if c.type in {ACCESS_ENFORCED, INPUTS_RECORDED}
+        )
         reports = external.registry, external.notifications, external.stream, external.governance
         backtests = (one.backtest.facts.at for one in self.status.gates.values() if one.backtest)
         waits = get_code(self.status.message) == WAITING, next(backtests, None)
         idle = find_gates_without_requests(self.spec, self.status, self.seen.now)
-        return (*facts, *waits, idle, weight, external.backend, *reports, *failures, *access)
+        return (*facts, *waits, idle, weight, external.backend, *reports, *failures, *texts)
 
     def to_dict(self, body: Object) -> Plain:
         """Return the status subresource as plain JSON, omitting fields without a value."""

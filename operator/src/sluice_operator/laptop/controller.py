@@ -123,7 +123,7 @@ class Controller:
         sources = open_ledger and AuditSources(open_ledger, home.objects, store, clients.clock)
         self.audit, self._is_recording = AuditWriter(sources, clock), False
         self.audit.notify = self._queue.add
-        self._inputs = RecordingSync(open_ledger, self._queue.add, LOCAL_REFRESH_SECONDS)
+        self.recording = RecordingSync(open_ledger, self._queue.add, LOCAL_REFRESH_SECONDS)
         self._streams = (
             StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
         )
@@ -139,7 +139,7 @@ class Controller:
             streams=self._streams,
             notifier=self._notifier,
             audit=self.audit,
-            recording=self._inputs,
+            recording=self.recording,
             ledger_state=lambda _key: _read_ledger_state(home),
             gateway=gateway.apply if gateway else lambda *_: (),
         )
@@ -168,7 +168,7 @@ class Controller:
             streams,
             self._notifier.run(),
             self.audit.run(),
-            self._inputs.run(),
+            self.recording.run(),
         ):
             while not stop.is_set():
                 version = self._read_version()

@@ -37,6 +37,9 @@ class InputTable:
         start, step = 0, most // (_TYPICAL_CELL_BYTES * (len(self.columns) + 1))
         while start < total:
             count = max(min(step, MAX_BLOCK_ROWS, total - start), 1)
+            # The ledger must compare single rows if a request continues in another block.
+            if (whole := self._starts[bisect_right(self._starts, start + count) - 1]) > start:
+                count = whole - start
             block, size = self._build(start, start + count)
             if size <= most or count == 1:
                 yield block if size <= BLOCK_BYTES else None

@@ -13,6 +13,7 @@ from sluice_components.predict.model import choose_stable
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.package import ModelPackage
+from support.ledger.inputs import POLICY
 from support.messages import assert_message, raises
 from support.models.batches import answer, run_batch
 from support.models.packages import loan_model
@@ -104,3 +105,14 @@ def test_a_loaded_model_takes_keys_and_ignores_a_column_of_the_feature(folder):
 def test_an_edge_bundle_is_refused(folder):
     with raises(ExportError, "ViewsUnsupported", "debts", "`sluice predict`"):
         export_edge(ModelPackage.open(folder / "model"), folder / "bundle")
+
+
+def test_recorded_rows_have_their_keys_time_and_features(folder):
+    rows = write_rows("bad,2024-01-01T01:00", "1,2024-01-01T01:00", ",2024-01-01T01:00")
+    with closing(open_ledger(url := sqlite_url(folder / "ledger.db"))) as ledger:
+        ledger.set_recording("loans", POLICY)
+        answer(folder, rows, ledger=url, model={"deployment": "loans", "revision": "loans-1"})
+        (found,) = ledger.read_inputs("loans", 0).blocks
+        assert ledger.erase("1").recorded_inputs == 1
+    assert (found.columns["customer"], found.columns["amount"]) == ([1, None], [9000, None])
+    assert found.format_inputs(0)["asked_at"] == "2024-01-01T01:00:00+00:00"

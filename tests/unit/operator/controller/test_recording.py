@@ -1,11 +1,15 @@
 """The operator copies `spec.recording` to the ledger, and reports what is stored."""
 
 import pytest
+from sluice.services.installation.target import Target
+from sluice.services.monitor.view import read_views
 from sluice_core.api.recording import Recording
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.recording import RecordingSync
+from sluice_operator.laptop import controller
 from support.eventually import eventually
 from support.ledger.inputs import POLICY, record_inputs
+from support.local.audited import AuditedLaptop
 
 KEY = ("shop", "churn")
 
@@ -41,3 +45,16 @@ def test_setting_applies_after_an_outage_and_ends_with_the_deployment(sync, tmp_
     sync.forget(KEY)
     with SqliteLedger(tmp_path / "ledger.db") as ledger:
         eventually(lambda: ledger.read_recording("churn").policy is None, within=10)
+
+
+def test_unmonitored_deployment_shows_its_current_counts(tmp_path, monkeypatch):
+    monkeypatch.setattr(controller, "LOCAL_REFRESH_SECONDS", 0.01)
+    laptop = AuditedLaptop.at(tmp_path).wants("v1", recording={}, monitor={"enabled": False}).run(9)
+
+    def show():
+        return read_views(Target(home=laptop.run(1).home.root), "churn")[0].recording
+
+    with laptop.controller.recording.run(), SqliteLedger(laptop.ledger_file) as ledger:
+        eventually(lambda: "no rows" in show(), within=10)
+        record_inputs(ledger, "churn", {"age": [1, 2]}, ids="ab")
+        eventually(lambda: "2 rows" in show(), within=10)
