@@ -17,7 +17,7 @@ BLOCK_BYTES: Final = 512 << 10
 UNFIT_ROW: Final = f"a row is larger than {BLOCK_BYTES >> 10} KiB, or is not valid Unicode"
 _MIN_BLOCKS: Final = 8
 """The size limit deletes whole blocks, so it must have room for several."""
-_TYPICAL_CELL_BYTES: Final = 16
+_TYPICAL_CELL_BYTES, _REQUEST_BYTES = 8, 32
 Digests = Sequence[str | None]
 
 
@@ -60,7 +60,7 @@ class InputTable:
             body = self.encode({name: cells[start:stop] for name, cells in self.columns.items()})
         except (TypeError, ValueError):  # a lone surrogate, which smaller blocks isolate
             return None, 2 * BLOCK_BYTES
-        keys = sum(len(name) + 2 * _TYPICAL_CELL_BYTES for name, _, _ in requests)
+        keys = sum(len(name) + _REQUEST_BYTES for name, _, _ in requests)
         size = len(body) + keys + len(subjects) * (stop - start) * DIGEST_LENGTH
         return replace(self.header, requests=requests, subjects=subjects, body=body.decode()), size
 

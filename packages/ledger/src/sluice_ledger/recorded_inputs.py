@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Protocol, TypeAlias
 
-MAX_BLOCK_ROWS: Final = 5000
+MAX_BLOCK_ROWS: Final = 10_000
 MAX_FOUND_ROWS: Final = 1000
 """Maximum keys per request to the service. The client splits a longer list."""
 HIDDEN: Final = "***"

@@ -116,8 +116,10 @@ class SqlInputs(NamespacedStore, SqlErasure):
         """See `InputStore.append_inputs`."""
         if refusals := validate_records([block])[1]:
             raise RefusedError(self._name, refusals)
-        block = replace(block, deployment=self._find_key(block.deployment))
         with self._begin_subjects() as index:
+            if self._namespace:
+                keys = index.resolver.resolve_deployments(self._namespace, [block.deployment])
+                block = replace(block, deployment=keys.get(block.deployment, block.deployment))
             if not (found := index.execute(_RETENTION, {"deployment": block.deployment})):
                 return 0
             if self._namespace:

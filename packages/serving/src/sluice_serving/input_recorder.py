@@ -42,8 +42,8 @@ from sluice_serving.text import escape_line
 MAX_WAITING_VALUES = 20_000_000
 QUEUE_BYTES = 64 << 20
 """The memory for encoded rows that wait for the ledger."""
-BLOCK_ROWS, WAIT_SECONDS = 200, 4.0
-"""Fewer rows wait this long for more, because a commit costs as much as a request.
+BATCH_VALUES, WAIT_SECONDS = 200_000, 3.0
+"""Fewer values wait this long for more, because a commit costs more than a request.
 
 A new server keeps any number for this long, until it has read whether to record them.
 """
@@ -80,7 +80,7 @@ class InputRecorder:
         self._policy: RecordingPolicy | None = None
         self._waiting: list[ServedInputs] = []
         self._blocks = deque[tuple[InputBlock, int]]()
-        self._max_rows = MAX_WAITING_VALUES // len(package.contract.input.columns)
+        self._width = len(package.contract.input.columns)
         self._rows = self._bytes = self._dropped = 0
         self._missed = 0
         """Rows that were discarded before they could be sampled."""
@@ -96,7 +96,7 @@ class InputRecorder:
     def record(self, served: ServedInputs) -> None:
         """Add a request, whose values must not be modified later."""
         with self._lock:
-            if self._rows < self._max_rows:
+            if self._rows * self._width < MAX_WAITING_VALUES:
                 self._waiting.append(served)
                 self._rows += len(served.answered.answer.predictions)
             else:
@@ -118,7 +118,7 @@ class InputRecorder:
             is_due = (
                 is_last or not waiting or abs(time.time() - waiting[0].answered.at) > WAIT_SECONDS
             )
-            if self._rows < BLOCK_ROWS and not is_due:
+            if self._rows * self._width < BATCH_VALUES and not is_due:
                 return
             if policy is None and self.is_active:
                 if is_due:

@@ -10,6 +10,7 @@ from sluice_operator.laptop import controller
 from support.eventually import eventually
 from support.ledger.inputs import POLICY, record_inputs
 from support.local.audited import AuditedLaptop
+from support.local.simulated import wanted
 
 KEY = ("shop", "churn")
 
@@ -49,7 +50,9 @@ def test_setting_applies_after_an_outage_and_ends_with_the_deployment(sync, tmp_
 
 def test_unmonitored_deployment_shows_its_current_counts(tmp_path, monkeypatch):
     monkeypatch.setattr(controller, "LOCAL_REFRESH_SECONDS", 0.01)
-    laptop = AuditedLaptop.at(tmp_path).wants("v1", recording={}, monitor={"enabled": False}).run(9)
+    laptop = AuditedLaptop.at(tmp_path)
+    laptop.wants("v1").home.apply(wanted("v1", recording={}, monitor={"enabled": False}))
+    laptop.run(9)
 
     def show():
         return read_views(Target(home=laptop.run(1).home.root), "churn")[0].recording

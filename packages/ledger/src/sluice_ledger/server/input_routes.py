@@ -33,7 +33,7 @@ _COUNT_SCOPES = (Scope.WRITE, Scope.READ, Scope.MONITOR, Scope.REVIEW, Scope.REC
 
 def add_input_routes(app: FastAPI, service: Service) -> None:
     """Add the routes of recorded inputs to the application."""
-    connect = service.connection.ledger
+    connection = service.connection
 
     def add_post(
         path: str, scope: Scope, model: type[BaseModel], handle: Callable[[InputStore, Any], object]
@@ -48,7 +48,7 @@ def add_input_routes(app: FastAPI, service: Service) -> None:
         async def post(request: Request, namespace: Namespace = "") -> Response:
             async with read_body(request, service) as body:
                 return await asyncio.to_thread(
-                    lambda: _respond(handle(connect(namespace), parse_model(model, body)))
+                    lambda: _respond(handle(connection.ledger(namespace), parse_model(model, body)))
                 )
 
     add_post(api_types.RECORDING, Scope.OPERATE, api_types.RecordingIn, _set_recording)
@@ -58,13 +58,13 @@ def add_input_routes(app: FastAPI, service: Service) -> None:
 
     @app.get(api_types.RECORDING, dependencies=[Depends(require_scope(service, *_COUNT_SCOPES))])
     def recording(deployment: Named, namespace: Namespace = "") -> RecordingStatus:
-        return connect(namespace).read_recording(deployment)
+        return connection.ledger(namespace).read_recording(deployment)
 
     review = [Depends(require_scope(service, Scope.REVIEW))]
 
     @app.get(api_types.INPUTS, dependencies=review, response_model=RecordedPage)
     def inputs(deployment: Named, cursor: Cursor, namespace: Namespace = "") -> Response:
-        return _respond(connect(namespace).read_inputs(deployment, cursor))
+        return _respond(connection.ledger(namespace).read_inputs(deployment, cursor))
 
 
 def _respond(value: object) -> Response:
