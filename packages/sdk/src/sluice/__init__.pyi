@@ -60,6 +60,8 @@ from .services.audit_trail.results import ExceptionList as ExceptionList
 from .services.audit_trail.results import ModelTrace as ModelTrace
 from .services.audit_trail.results import RequestTrace as RequestTrace
 from .services.audit_trail.results import ServingHistory as ServingHistory
+from .services.backtest.result import BacktestGate as BacktestGate
+from .services.backtest.result import BacktestResult as BacktestResult
 from .services.erasure.garbage import FreedData as FreedData
 from .services.erasure.garbage import GarbageCollection as GarbageCollection
 from .services.erasure.receipt import ErasureReceipt as ErasureReceipt
@@ -71,5 +73,3 @@ from .services.packages.keys import SigningKey as SigningKey
 from .services.packages.signing import PackageSignature as PackageSignature
 from .services.stages.promotion import Promotion as Promotion
 from .services.stages.statements import StageStatement as StageStatement
-from .services.backtest.result import BacktestGate as BacktestGate
-from .services.backtest.result import BacktestResult as BacktestResult
