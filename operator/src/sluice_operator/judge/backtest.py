@@ -4,6 +4,7 @@ from dataclasses import replace
 from math import log, sqrt
 
 from sluice_core.api.metric import Metric
+from sluice_core.tally import Tally
 
 from sluice_operator.judge.e_values import FloatArray
 from sluice_operator.judge.evidence import Evidence
@@ -43,9 +44,10 @@ def check_live_pairs(test: GateHypotheses, past: Evidence, live: Evidence) -> bo
 
     Otherwise the traffic or its features differ from the backtest's, which then says little.
     """
-    then, now = _sum_cohorts(past), _sum_cohorts(live)
+    then = _sum_cohorts(past)
+    now = _sum_live_pairs(test, then, live)
     pairs = float(now[table.PAIRS])
-    if pairs < MIN_LIVE_PAIRS:
+    if pairs < MIN_LIVE_PAIRS or (live.paired and live.paired.tally.is_partial):
         return None
     on_classes, distance = test.kind in _ON_CLASSES, _measure_distance(test, now)
     factor = _CLASS_FACTOR if on_classes else _SCORE_FACTOR
@@ -58,7 +60,8 @@ def check_live_pairs(test: GateHypotheses, past: Evidence, live: Evidence) -> bo
 
 def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> str:
     """Compare how far apart the models are on live pairs and in the backtest."""
-    then, now = (_measure_distance(test, _sum_cohorts(one)) for one in (past, live))
+    sums = _sum_cohorts(past)
+    then, now = (_measure_distance(test, one) for one in (sums, _sum_live_pairs(test, sums, live)))
     if test.kind in _ON_CLASSES:
         return f"the models disagree on {now:.2%} of the live rows and {then:.2%} of the backtest's"
     return f"the models differ by {sqrt(now):.3g} on live rows and {sqrt(then):.3g} in the backtest"
@@ -67,6 +70,24 @@ def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> 
 def count_pairs(evidence: Evidence) -> int:
     """Return the number of pairs, with or without a label."""
     return round(float(_sum_cohorts(evidence)[table.PAIRS]))
+
+
+def count_labels(evidence: Evidence) -> int:
+    """Return the number of labelled pairs."""
+    return round(float(_sum_cohorts(evidence)[table.LABELLED]))
+
+
+def _sum_live_pairs(test: GateHypotheses, past: FloatArray, live: Evidence) -> FloatArray:
+    """Leave out the cohorts that began before an upgrade, which lack the differences in score."""
+    tally = live.paired.tally if live.paired else Tally()
+    if tally.review is None and test.kind not in _ON_CLASSES and _measure_distance(test, past):
+        scored = [key for key, one in tally.cohorts.items() if any(one[table.VALUES][1:])]
+        if tally.cohorts and min(tally.cohorts) not in scored:
+            first = min(scored, default=max(tally.cohorts))
+            later = {key: one for key, one in tally.cohorts.items() if key > first}
+            tally = replace(tally, cohorts=later)
+    total: FloatArray = table.to_matrix(tally.cohorts, table.MAX_COHORTS).sum(axis=0)
+    return total
 
 
 def _sum_cohorts(evidence: Evidence) -> FloatArray:

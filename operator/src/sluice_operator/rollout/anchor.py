@@ -20,8 +20,8 @@ def choose_anchor(spec: Spec, status: Status, outcome: Outcome) -> Revision | No
     if outcome is not Outcome.PROMOTED:
         return status.anchor
     if status.going_back:
-        earlier = (one for one in status.history if one.revision == status.candidate)
-        return next((one.anchor for one in earlier), None)
+        earlier = (one for one in reversed(status.history) if one.revision == status.candidate)
+        return next((one.anchor for one in earlier if one.outcome is Outcome.PROMOTED), None)
     if spec.strategy.backtest is None or status.candidate == status.anchor:
         return None
     gates = find_required_gates(spec)
@@ -34,7 +34,7 @@ def choose_anchor(spec: Spec, status: Status, outcome: Outcome) -> Revision | No
 
 def _is_best(gate: Gate, status: Status) -> bool:
     state = get_gate_state(gate, status)
-    if state.backtest and state.backtest.is_safe and state.backtest.is_best:
+    if state.backtest and state.backtest.is_best and state.confirms_backtest:
         return True
     live = status.gates.get(name_anchor_gate(gate.name)) if status.anchor else state
     return live is not None and proves_change(live.test, live.evidence, is_gain=True)

@@ -58,23 +58,30 @@ def find_required_gates(spec: Spec) -> tuple[Gate, ...]:
 
 def is_judged(spec: Spec, status: Status, backtest: Backtest) -> bool:
     """Return whether every gate has judged this backtest on its current terms."""
-    states = (get_gate_state(gate, status) for gate in list_backtest_gates(spec))
-    return all(
-        one.backtest is not None
-        and (one.backtest.facts.at, one.backtest.terms) == (backtest.at, _list_terms(status, one))
-        for one in states
-    )
+    found, required = {}, find_required_gates(spec)
+    for gate in list_backtest_gates(spec):
+        state = get_gate_state(gate, status)
+        past, terms = state.backtest, _list_terms(status, state, is_required=gate in required)
+        if past is None or (past.facts.at, past.terms) != (backtest.at, terms):
+            return False
+        found[gate.name] = past
+    has_passed = _has_passed(spec, status, found)
+    return all(one.has_passed == has_passed for one in found.values())
 
 
-def _list_terms(status: Status, state: GateState) -> tuple[str, ...]:
-    return (*list_columns(state.evidence), *status.accepted)
+def _list_terms(status: Status, state: GateState, *, is_required: bool) -> tuple[str, ...]:
+    return ("required" if is_required else "", *list_columns(state.evidence), *status.accepted)
+
+
+def _has_passed(spec: Spec, status: Status, found: Mapping[str, GateBacktest]) -> bool:
+    return bool(find_required_gates(spec)) and not list_objections(spec, status, found)
 
 
 def judge_backtest(spec: Spec, status: Status, backtest: Backtest) -> Status:
     """Return the status in which every gate on labelled pairs has judged the backtest."""
     gates, required = list_backtest_gates(spec), find_required_gates(spec)
     found = {one.name: _judge(one, status, backtest, is_required=one in required) for one in gates}
-    has_passed = bool(required) and not list_objections(spec, status, found)
+    has_passed = _has_passed(spec, status, found)
     states = {
         gate.name: replace(
             get_gate_state(gate, status), backtest=replace(found[gate.name], has_passed=has_passed)
@@ -115,7 +122,7 @@ def _judge(gate: Gate, status: Status, backtest: Backtest, *, is_required: bool)
     )
     found = GateBacktest(
         facts=replace(backtest, sums=()),
-        terms=_list_terms(status, state),
+        terms=_list_terms(status, state, is_required=is_required),
         test=test,
         evidence=Evidence(segments=tuple(columns)),
     )
@@ -134,7 +141,7 @@ def _judge(gate: Gate, status: Status, backtest: Backtest, *, is_required: bool)
     found = _apply_doubts(found)
     if has_anchor and evidence.verdict is not Verdict.HARM:
         found = _compare_with_anchor(found, sums.anchor)
-    return _finish(found)
+    return _drop_accepted(gate.name, status, _finish(found))
 
 
 def _find_sums(gate: Gate, status: Status, backtest: Backtest) -> BacktestSums | None:
@@ -198,6 +205,13 @@ def _finish(found: GateBacktest) -> GateBacktest:
     return replace(found, concern=concern, evidence=replace(found.evidence, paired=paired))
 
 
+def _drop_accepted(gate: str, status: Status, found: GateBacktest) -> GateBacktest:
+    """Let live pairs decide again after an acceptance that does not replace the proof."""
+    if found.concern and found.concern not in WAIVED and status.has_accepted(gate, found.concern):
+        return replace(found, concern=None)
+    return found
+
+
 def update_backtest(spec: Spec, status: Status, backtest: Backtest | None) -> Status:
     """Judge a new backtest, and compare a Safe one with the live pairs."""
     if backtest is not None:
@@ -206,19 +220,21 @@ def update_backtest(spec: Spec, status: Status, backtest: Backtest | None) -> St
         return status
     is_wanted = accepts_backtest(spec, status)
     gates = {
-        name: replace(state, backtest=_check_live(status, state) if is_wanted else None)
+        name: replace(state, backtest=_check_live(spec, status, name) if is_wanted else None)
         for name, state in status.gates.items()
     }
     return replace(status, gates=gates)
 
 
-def _check_live(status: Status, state: GateState) -> GateBacktest | None:
+def _check_live(spec: Spec, status: Status, gate: str) -> GateBacktest | None:
     """Keep a match until live pairs contradict it, so that the last few pairs cannot undo it."""
-    past = state.backtest
+    state = status.gates[gate]
+    past = state.backtest and _drop_accepted(gate, status, state.backtest)
     if past is None or not past.is_safe:
         return past
-    if past.terms != _list_terms(status, state):  # the ledger is unavailable
-        return None
+    is_required = any(one.name == gate for one in find_required_gates(spec))
+    if past.terms != _list_terms(status, state, is_required=is_required):
+        return None  # the gate was removed, or the ledger is unavailable
     found = (
         None if is_dominated(state) else check_live_pairs(past.test, past.evidence, state.evidence)
     )

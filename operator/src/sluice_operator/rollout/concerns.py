@@ -77,7 +77,26 @@ def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
     if not status.mirror:
         return blocking
     starved = () if blocking else _find_starved_gates(spec, status, awaited)
-    return tuple(dict.fromkeys((*blocking, *find_concerns(spec, status), *starved)))
+    unconfirmed = _find_unconfirmed_gates(spec, status)
+    return tuple(dict.fromkeys((*blocking, *find_concerns(spec, status), *starved, *unconfirmed)))
+
+
+def _find_unconfirmed_gates(spec: Spec, status: Status) -> tuple[str, ...]:
+    """Return the guardrails that need live labels, although a backtest decides another gate."""
+    states = {
+        one: status.gates[one.name] for one in find_enforced_gates(spec) if one.name in status.gates
+    }
+    if not any(one.rests_on_backtest and needs_proof(spec, gate) for gate, one in states.items()):
+        return ()
+    names = (
+        gate.name
+        for gate, one in states.items()
+        if one.backtest
+        and one.backtest.matches_live is False
+        and not (needs_proof(spec, gate) or one.evidence.review.is_similar)
+        and one.evidence.review.random_labels < ENOUGH_ROWS
+    )
+    return find_blocking(spec, status, names, status.step + 1)
 
 
 def _find_reviewed_gates(status: Status, names: Iterable[str]) -> tuple[str, ...]:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Event, GateQuery, Observation, Verdict, Window
 
@@ -52,7 +52,7 @@ def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
     gates = {
         gate.name: FollowedGate(
             query=replace(queries[gate.name], gate=_PREFIX + gate.name, cursor="", tagged=()),
-            state=replace(get_gate_state(gate, status), backtest=None),
+            state=_drop_unused_backtest(get_gate_state(gate, status)),
             ignored=(
                 *(one for one in Concern if status.has_accepted(gate.name, one)),
                 *(() if needs_proof(spec, gate) else (Concern.WITHDRAWN,)),
@@ -65,6 +65,11 @@ def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
     if status.follow_up.overturned and not counted <= queries.keys():
         gates = {}  # the spec lacks a gate, and the others must not end its finding
     return replace(status.follow_up, gates=gates)
+
+
+def _drop_unused_backtest(state: GateState) -> GateState:
+    """Keep only a backtest that justifies a moved total, to save space in the checkpoint."""
+    return state if state.test.kind == Metric.PREDICTED_TOTAL else replace(state, backtest=None)
 
 
 def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
@@ -107,7 +112,7 @@ def _is_only_early(concern: Concern, state: GateState) -> bool:
 
 
 def _find_concern(gate: FollowedGate) -> Concern | None:
-    evidence = gate.state.evidence
+    evidence = gate.state.deciding.evidence
     concern = evidence.paired.concern if evidence.paired else None
     concern = Concern.HARM if evidence.verdict is Verdict.HARM else concern
     return None if concern in {Concern.SUSPECTED, *gate.ignored} else concern
@@ -164,7 +169,9 @@ def _add_windows(follow_up: FollowUp, seen: Observation) -> FollowUp:
             continue
         earlier_loss = old.evidence.paired.earlier_loss if old.evidence.paired else 0.0
         evidence = update(old.test, old.evidence, window, earlier_loss)
-        new = GateState(test=old.test, evidence=evidence, cursor=window.cursor)
+        new = GateState(
+            test=old.test, evidence=evidence, cursor=window.cursor, backtest=old.backtest
+        )
         if has_news(old, new, window):
             gates[name] = replace(gate, state=new)
     return replace(follow_up, gates=gates)

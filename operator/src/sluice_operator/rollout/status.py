@@ -23,10 +23,12 @@ from sluice_core.types import (
     Verdict,
 )
 
+from sluice_operator.judge.backtest import count_labels
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.late_harm import SUSPICIOUS_E
 from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pairs.review_update import ENOUGH_ROWS
 
 ALL_TRAFFIC = 100
 """The weight of all requests, in percent."""
@@ -57,8 +59,6 @@ class PauseReason(StrEnum):
 
 
 CONCERN_PAUSES = frozenset({PauseReason.TRADE_OFF, PauseReason.OVERTURNED})
-_WITHOUT_LABELS = frozenset({None, Concern.SUSPECTED, Concern.TOTAL_MOVED})
-"""Concerns that live pairs can raise only for lack of the labels that a backtest has."""
 Losses = tuple[tuple[str, float], ...]
 """Metrics, each with a loss in the unit of its margin."""
 
@@ -134,7 +134,7 @@ class GateBacktest:
     facts: Backtest
     """What was tested, without the sums."""
     terms: tuple[str, ...]
-    """The segment columns and acceptances with which it was judged."""
+    """The role, segment columns and acceptances with which it was judged."""
     test: GateHypotheses
     evidence: Evidence
     concern: Concern | None = None
@@ -186,11 +186,21 @@ class GateState:
             return False
         if past.concern or past.evidence.verdict is Verdict.HARM:
             return True
-        concern = live.paired.concern if live.paired else None
-        is_contradicted = live.e_harm > SUSPICIOUS_E or concern not in _WITHOUT_LABELS
         lacks_labels = live.verdict is Verdict.INCONCLUSIVE or live.review.is_label_free
-        is_open = lacks_labels and not is_contradicted
-        return is_open and past.is_safe and bool(past.matches_live)
+        return lacks_labels and self.confirms_backtest
+
+    @property
+    def confirms_backtest(self) -> bool:
+        """Whether the backtest is Safe, live pairs resemble it, and no labels contradict it."""
+        past, live, paired = self.backtest, self.evidence, self.evidence.paired
+        if not (past and past.is_safe and past.matches_live and paired):
+            return False
+        if paired.concern is Concern.TOTAL_MOVED:  # this gate has no test for harm
+            labels = count_labels(live)
+            return (
+                labels < max(self.test.min_samples, ENOUGH_ROWS) or paired.loss <= self.test.margin
+            )
+        return live.e_harm <= SUSPICIOUS_E and paired.concern in {None, Concern.SUSPECTED}
 
     @property
     def deciding(self) -> "GateState":

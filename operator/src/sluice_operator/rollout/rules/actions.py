@@ -6,11 +6,12 @@ from types import MappingProxyType
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
-from sluice_core.types import Action, ActionVerb, Event, Observation, Revision
+from sluice_core.types import Action, ActionVerb, Event, Observation, Revision, Verdict
 
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.message import Message
 from sluice_operator.rollout.acceptance import lacks_approval
+from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.concerns import (
     accept_concerns,
     find_concerns,
@@ -351,5 +352,6 @@ def _is_pause_over(spec: Spec, status: Status) -> bool:
 
 def _has_verdict(spec: Spec, status: Status) -> bool:
     if any(step.backtest for step in spec.strategy.plan[status.step : status.step + 1]):
-        return any(one.backtest and one.backtest.has_passed for one in status.gates.values())
+        found = summarize_backtest(spec, status)
+        return found is not None and found.verdict == Verdict.SAFE
     return not find_open_gates(spec, status)
