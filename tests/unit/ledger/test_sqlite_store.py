@@ -157,3 +157,18 @@ def test_an_old_sqlite_library_is_reported_before_the_file_is_changed(tmp_path, 
     with pytest.raises(StoreError, match=r"needs SQLite 3\.35"):
         SqliteLedger(tmp_path / "ledger.db")
     assert not (tmp_path / "ledger.db").exists()
+
+
+def test_a_purge_waits_for_a_log_that_is_briefly_busy(tmp_path):
+    file = tmp_path / "ledger.db"
+    with (
+        SqliteLedger(file) as ledger,
+        closing(sqlite3.connect(file, check_same_thread=False)) as other,
+    ):
+        # Without a timeout, a reader has the effect of another connection's checkpoint.
+        ledger._connection.execute("PRAGMA busy_timeout = 0")
+        other.executescript("BEGIN; SELECT * FROM sqlite_master")
+        (ending := threading.Timer(0.3, other.rollback)).start()
+        ledger.purge()
+        ending.join()
+        assert (tmp_path / "ledger.db-wal").stat().st_size == 0

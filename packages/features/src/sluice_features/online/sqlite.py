@@ -3,6 +3,7 @@
 import contextlib
 import sqlite3
 import threading
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import repeat
 from pathlib import Path
@@ -115,11 +116,14 @@ class SqliteBackend:
     def purge(self) -> None:
         """Rewrite the file and empty its log. Moving a field between pages can leave a copy."""
         self._select("VACUUM")
-        if any(is_busy for is_busy, *_ in self._select("PRAGMA wal_checkpoint(TRUNCATE)")):
-            raise StoreUnavailableError(
-                f"The online store {self.address} cannot empty its write-ahead log while another "
-                "process has an open transaction. Try again once that has finished."
-            )
+        deadline = time.monotonic() + self._timeout
+        while any(is_busy for is_busy, *_ in self._select("PRAGMA wal_checkpoint(TRUNCATE)")):
+            if time.monotonic() > deadline:
+                raise StoreUnavailableError(
+                    f"The online store {self.address} cannot empty its write-ahead log while "
+                    "another process has an open transaction. Try again once that has finished."
+                )
+            time.sleep(0.01)  # SQLite does not wait for another connection's checkpoint
 
     def find_risks(self) -> list[str]:
         """Return nothing, because SQLite never evicts rows."""

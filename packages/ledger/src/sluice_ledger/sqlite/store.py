@@ -218,7 +218,12 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         with self._lock:
             try:
                 self._connection.execute("VACUUM")
-                (is_busy, *_) = self._connection.execute(_EMPTY_LOG).fetchone()
+                deadline = time.monotonic() + BUSY_SECONDS
+                # SQLite does not wait for the checkpoint that any writer starts after a VACUUM.
+                while (
+                    is_busy := self._connection.execute(_EMPTY_LOG).fetchone()[0]
+                ) and time.monotonic() < deadline:
+                    time.sleep(_BUSY_PAUSE_SECONDS)
             except sqlite3.Error as error:
                 raise self._store_error("rewrite the file", error) from error
         if is_busy:
