@@ -1,6 +1,8 @@
 """Backtests with real models, servers, monitor and ledger. The tests run in this order."""
 
 import json
+import sqlite3
+from contextlib import closing
 from types import SimpleNamespace
 
 import numpy as np
@@ -15,6 +17,7 @@ from sluice.services.ci.report import CheckReport, format_report
 from sluice.services.installation.target import Target
 from sluice_cli.main import app
 from support.eventually import eventually
+from support.file_size_limit import limit_file_size
 from typer.testing import CliRunner
 
 PROJECT = """
@@ -89,6 +92,18 @@ def test_the_command_tests_the_newest_version_and_has_an_exit_code(site):
     assert "submission: 2" in text.stdout
 
 
+def test_a_relative_database_url_starts_at_the_working_directory(site, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with closing(sqlite3.connect("past.db")) as database:
+        draw(3).to_sql("past", database, index=False)
+    assert site.client.backtest("risk", "sqlite:///past.db", query="past", base=site.folder).labels
+
+
+def test_a_full_disk_is_named(site):
+    with pytest.raises(sluice.errors.SluiceError, match="TMPDIR"), limit_file_size(1000):
+        site.client.backtest("risk", draw(3))
+
+
 def test_harm_fails_the_check_of_a_pull_request(site):
     file, table = site.folder / "sluice.yaml", str(site.folder / "past.csv")
     report = add_backtest(CheckReport(passed=True), file, site.folder / "build", site.target, table)
@@ -108,6 +123,7 @@ def test_a_backtest_that_cannot_run_reports_its_cause(site):
     policy = build_policy(source=str(site.folder / "missing.csv"), onInconclusive="Rollback")
     with pytest.raises(sluice.errors.RolloutError, match=r"missing\.csv"):
         site.client.deploy(site.equal, policy=policy).wait()
+    assert list(site.target.home.glob("logs/retraining/backtest-*/worker.log"))
 
 
 def test_the_monitor_backtests_on_recorded_traffic_and_no_new_label_is_needed(site):

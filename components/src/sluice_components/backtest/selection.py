@@ -1,5 +1,6 @@
 """Selects the scored rows that count, and explains what they can and cannot prove."""
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -18,6 +19,8 @@ from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
 
 _MAX_INVALID_LABELS: Final = 0.01
 _MAX_ANCHOR_REJECTIONS: Final = 0.05
+_MIN_FOR_SHARES: Final = 100
+_MAX_ODDS_RATIO: Final = 2
 _MIN_MULTIPLES: Final = 12
 """So many counts have a common divisor by chance in about 1 of 4,000 tables."""
 _USE_NEW_ROWS: Final = "Use newer rows, or set `reserve` in the project file and train again."
@@ -140,6 +143,7 @@ class RowSelection:
         """Return the kept rows, given the candidate, stable and any anchor."""
         kept = self.kept
         self._check_labels(labels)
+        self._check_class_shares(labels.values[kept & labels.known], models[1])  # noqa: PD011 - not pandas
         candidate, stable, *anchors = (model.select_scores(kept) for model in models)
         anchor = None
         if anchors:
@@ -185,6 +189,27 @@ class RowSelection:
             )
             is_rare = count <= _MAX_INVALID_LABELS * labels.known[self.kept].sum()
             (self.notes.append if is_rare else self.prevent_verdict)(text)
+
+    def _check_class_shares(self, labels: Values, stable: ModelRows) -> None:
+        """Add only a note, because the training rows may be the ones that were resampled."""
+        contract = stable.package.contract
+        sketch = stable.package.profile.columns.get(contract.target)
+        if sketch is None or not sketch.count or len(labels) < _MIN_FOR_SHARES:
+            return
+        if not isinstance(sketch, NumberSketch):
+            shares = {name: count / sketch.count for name, count in sketch.categories.items()}
+        else:
+            shares = {"1": sketch.mean} if set(contract.classes) == {"0", "1"} else {}
+        counts, noise = Counter(labels.tolist()), 10 / min(len(labels), sketch.count)
+        for name in filter(shares.__contains__, contract.classes):
+            low, high = sorted((share := counts[name] / len(labels), shares[name]))
+            if high - low > noise and high * (1 - low) > _MAX_ODDS_RATIO * low * (1 - high):
+                self.notes.append(
+                    f"Class {name!r} has {share:.1%} of these labels, but {shares[name]:.1%} in the"
+                    " stable model's data. If the rows were selected by their outcome, the result"
+                    " does not apply to live traffic."
+                )
+                return
 
     def _find_segments(self, candidate: ModelRows, name: str) -> Values:
         if (names := candidate.find(f"segment:{name}")) is not None:

@@ -9,7 +9,7 @@ from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
 from sluice_operator.judge.label import describe_mismatch
-from sluice_operator.judge.pair_evidence import Concern
+from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.judge.pairs.findings import describe_label_problem, list_pair_figures
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps, find_harmed_segment
@@ -25,6 +25,10 @@ from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.status import GateBacktest, Status
 
 TRADE_OFF = "TradeOff"
+_ONE_OUTCOME = (
+    "nearly all labels have the same outcome; include the rows with other outcomes, or set"
+    " labels.default on the gate if their label is empty"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +100,8 @@ def describe_gate(found: GateBacktest, figures: str = "") -> str:
     if evidence.verdict is Verdict.INCONCLUSIVE and not (found.obstacle or found.concern):
         least = f"at least {test.min_samples:,}" if evidence.samples < test.min_samples else "more"
         unit = "positives" if MEASURES[test.kind].only_positives else "labels"
-        need = describe_mismatch(test, evidence) or describe_label_problem(test, evidence)
+        is_uniform = evidence.paired.problem is LabelProblem.ONE_OUTCOME
+        problem = _ONE_OUTCOME if is_uniform else describe_label_problem(test, evidence)
+        need = describe_mismatch(test, evidence) or problem
         need = need or f"a verdict needs {least} {unit}"
     return "; ".join(filter(None, (figures, need, describe_gaps(test, evidence))))

@@ -396,3 +396,9 @@ def test_a_reserve_must_not_depend_on_labels_or_divide_groups(by):
     split = {"method": "grouped", "by": "shop", "holdout": 0.2}
     one = build_project(OLD, "y", split=split, reserve={"share": 0.1, "by": by})
     assert by in next(check_reserve(one.columns, one.target, one.split, (), one.reserve)).message
+
+
+def test_a_table_that_was_selected_by_outcome_gets_a_note(plain):
+    selected = NEW[(NEW["y"] == "Yes") | (NEW["shop"] < 10)]
+    notes = [" ".join(score(plain, one).notes) for one in (NEW, selected)]
+    assert ["selected by their outcome" in one for one in notes] == [False, True]

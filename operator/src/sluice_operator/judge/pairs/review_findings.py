@@ -111,7 +111,7 @@ def describe_need(review: ReviewEvidence) -> str:
     noun = f"{'more ' * bool(review.labels)}{ROW_NOUNS[review.rows]}"
     text = f"label about {format_count(review.remaining, noun)} with `sluice review`"
     if review.skipped:
-        text += f", starting with the {review.skipped:,} skipped"
+        text += ", starting with the skipped ones"
     if review.weak_class is not None:
         text += f"; the candidate may have lost class {to_one_line(review.weak_class)!r}"
     return text

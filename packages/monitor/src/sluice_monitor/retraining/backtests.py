@@ -46,7 +46,7 @@ class BacktestRunner:
         with suppress(SluiceError, LedgerError):
             if (body.get("status") or {}).get("backtestGates"):
                 self._follow(body, now)
-            elif self._run:
+            elif self._run and not self._run.is_reported:  # the status names a failed run's log
                 report = self._launcher.poll(namespace_of(body), self._run.name)
                 if report is None or report.has_ended:
                     self._launcher.release(self._run.name)
@@ -55,6 +55,8 @@ class BacktestRunner:
     def _follow(self, body: Object, now: datetime) -> None:
         task, status = _build_task(body), body["status"]
         if self._run is None or self._run.name != task.request.name:
+            if self._run and self._run.is_reported:
+                self._launcher.release(self._run.name)
             self._run = _Run(task.request.name)
         if not self._run.is_reported and (problem := self._find_problem(task, self._run, now)):
             name = name_failure(status["candidate"]["name"], status["attempt"])
@@ -71,6 +73,8 @@ class BacktestRunner:
         report = self._launcher.poll(namespace_of(task.deployment), run.name)
         if report is None:
             return "it ended without a report; check for a full disk"
+        if report.state is TrainingState.INTERRUPTED:
+            return f"it was interrupted: {report.message}"
         if report.state is not TrainingState.SUCCEEDED:
             return report.message if report.has_ended else ""
         run.ended_at = run.ended_at or now

@@ -58,7 +58,8 @@ def backtest_here(
         choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
         options = replace(options, project=options.project or _find_project(spec, stable))
         if options.table and (options.base or options.project not in {None, PROJECT_FILE}):
-            options = replace(options, table=join_address(str(Path.cwd()), options.table))
+            table = join_address(str(Path.cwd()), options.table.removeprefix("sqlite:///"))
+            options = replace(options, table=table)
         return run_backtest(place, choice, options, on_rows, model_registry)
 
 

@@ -69,7 +69,8 @@ def _add_review(line: GateLine, gate: Fields) -> GateLine:
             if basis
             else f"; or review about {format_count(remaining, noun)}"
         )
-        text += f", including {review['skipped']:,} skipped" if review.get("skipped") else ""
+        if skipped := review.get("skipped"):
+            text += f"; the worst is assumed for {format_count(skipped, 'skipped or erased row')}"
     return replace(line, text=text)
 
 

@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, gettempdir
 from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
+from sluice_components.predict.full_disk import name_full_disk
 
 _NULLABLE: Final = {pa.int64(): pd.Int64Dtype(), pa.bool_(): pd.BooleanDtype()}
 
@@ -18,7 +19,9 @@ def write_temporarily(frame: pd.DataFrame) -> Iterator[Path]:
     """Yield a Parquet file with the columns of a frame. A column of mixed types becomes text."""
     with TemporaryDirectory(prefix="sluice-table-") as folder:
         file = Path(folder, "table.parquet")
-        pq.write_table(pa.table({name: _to_arrow(frame[name]) for name in frame.columns}), file)
+        table = pa.table({name: _to_arrow(frame[name]) for name in frame.columns})
+        with name_full_disk(f"{gettempdir()} (temporary files; set TMPDIR to use another folder)"):
+            pq.write_table(table, file)
         yield file
 
 

@@ -86,9 +86,10 @@ def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
 def _resolve_table(wanted: ModelDeployment, base: Path) -> ModelDeployment:
     """Make the path of a backtest's source absolute. It need not exist yet."""
     step = wanted.spec.strategy.backtest
-    if not (step and step.source) or ":" in step.source or step.source.startswith("$"):
+    path = ((step and step.source) or "").removeprefix("sqlite:///")
+    if not (step and path) or "://" in path or path.startswith("$"):
         return wanted
-    source = str((base / Path(step.source).expanduser()).absolute())
+    source = str((base / Path(path).expanduser()).absolute())
     moved = {"backtest": step.model_copy(update={"source": source})}
     strategy = wanted.spec.strategy
     steps = tuple(one.model_copy(update=moved) if one.backtest else one for one in strategy.steps)
