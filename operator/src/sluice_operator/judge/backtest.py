@@ -19,6 +19,8 @@ MIN_LIVE_PAIRS = 200
 _ON_CLASSES = frozenset({Metric.ACCURACY, Metric.CLASS_RECALL, Metric.DETECTION, Metric.COST})
 _CLASS_FACTOR, _SCORE_FACTOR = 1.5, 2.0
 """How much further apart the models may be on live pairs than in the backtest."""
+_MAX_ODDS_RATIO = 1.5
+"""How much more or less often stable may predict a class on live rows."""
 
 
 def charge_submission(test: GateHypotheses, number: int) -> GateHypotheses:
@@ -39,7 +41,9 @@ def proves_change(test: GateHypotheses, evidence: Evidence, *, is_gain: bool) ->
     return measure.log_harm(test, sample, 0.0) >= -log(test.alpha_harm)
 
 
-def check_live_pairs(test: GateHypotheses, past: Evidence, live: Evidence) -> bool | None:
+def check_live_pairs(
+    test: GateHypotheses, past: Evidence, live: Evidence, *, is_multiclass: bool
+) -> bool | None:
     """Return whether the models are about as close on live pairs, or None if that is not known yet.
 
     Otherwise the traffic or its features differ from the backtest's, which then says little.
@@ -50,18 +54,35 @@ def check_live_pairs(test: GateHypotheses, past: Evidence, live: Evidence) -> bo
     if pairs < MIN_LIVE_PAIRS or (live.paired and live.paired.tally.is_partial):
         return None
     on_classes, distance = test.kind in _ON_CLASSES, _measure_distance(test, now)
-    factor = _CLASS_FACTOR if on_classes else _SCORE_FACTOR
-    limit = factor * _measure_distance(test, then) + test.margin / 2 * _find_scale(test, then)
-    if distance > limit:
+    limit, has_classes = _find_limit(test, then), live.paired and not live.paired.tally.is_numeric
+    level = 0 if is_multiclass else FLAGGED_LEVEL  # the most frequent class, or the positive one
+    if distance > limit or (has_classes and _has_other_share(then, now, level)):
         return False
     noise = (2 * sqrt(distance * pairs) + 3) / pairs if on_classes else 0.0
     return True if distance + noise <= limit else None
 
 
+def _find_limit(test: GateHypotheses, past: FloatArray) -> float:
+    factor = _CLASS_FACTOR if test.kind in _ON_CLASSES else _SCORE_FACTOR
+    return factor * _measure_distance(test, past) + test.margin / 2 * _find_scale(test, past)
+
+
+def _has_other_share(past: FloatArray, live: FloatArray, level: int) -> bool:
+    """Detect rows that were selected by outcome, which favour a model that predicts it more."""
+    low, high = sorted(one[table.STRATA][level] / one[table.PAIRS] for one in (past, live))
+    low += 3 / min(past[table.PAIRS], live[table.PAIRS])
+    return bool(high * (1 - low) > _MAX_ODDS_RATIO * low * (1 - high))
+
+
 def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> str:
-    """Compare how far apart the models are on live pairs and in the backtest."""
+    """Explain why `check_live_pairs` has failed."""
     sums = _sum_cohorts(past)
     then, now = (_measure_distance(test, one) for one in (sums, _sum_live_pairs(test, sums, live)))
+    if now <= _find_limit(test, sums):
+        return (
+            "its rows do not represent the traffic: stable predicts the classes in other"
+            " proportions on live rows"
+        )
     if test.kind in _ON_CLASSES:
         return f"the models disagree on {now:.2%} of the live rows and {then:.2%} of the backtest's"
     return f"the models differ by {sqrt(now):.3g} on live rows and {sqrt(then):.3g} in the backtest"

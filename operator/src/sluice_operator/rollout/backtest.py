@@ -235,8 +235,11 @@ def _check_live(spec: Spec, status: Status, gate: str) -> GateBacktest | None:
     is_required = any(one.name == gate for one in find_required_gates(spec))
     if past.terms != _list_terms(status, state, is_required=is_required):
         return None  # the gate was removed, or the ledger is unavailable
+    is_multiclass = status.objective is not None and status.objective.positive is None
     found = (
-        None if is_dominated(state) else check_live_pairs(past.test, past.evidence, state.evidence)
+        None
+        if is_dominated(state)
+        else check_live_pairs(past.test, past.evidence, state.evidence, is_multiclass=is_multiclass)
     )
     return past if found is None and past.matches_live else replace(past, matches_live=found)
 

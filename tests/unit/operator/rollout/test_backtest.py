@@ -117,6 +117,23 @@ def test_live_numbers_must_be_as_close_as_in_the_backtest(ledger, noise, phase):
     assert rollout.status.phase is phase
 
 
+@pytest.mark.parametrize("positive", ["1", None])
+def test_rows_that_were_selected_by_outcome_do_not_promote_a_worse_model(ledger, positive):
+    score, luck, sampled = np.random.default_rng(0).random((3, 8000))
+    live = build_rows(*to_classes([luck < score, score > 0.5, score > 0.32]))
+    rollout = BacktestRollout(ledger, objective=ModelObjective(goal="classify", positive=positive))
+    rollout.begin(live)
+    assert rollout.submit(take(live, (luck < score) | (sampled < 0.1))).verdict == "Safe"
+    for seconds in (250, 250, 7500):
+        rollout.advance(seconds)
+    assert rollout.status.phase is Phase.SHADOWING
+    assert "do not represent the traffic" in rollout.status.message
+
+
+def test_a_table_with_one_outcome_needs_the_other_rows(rollout):
+    assert "include the rows" in rollout.release(take(EQUAL, EQUAL.labels == "1")).message
+
+
 def test_live_labels_overrule_a_safe_backtest(rollout):
     rollout.begin(WORSE, delay=0)
     rollout.submit(EQUAL)
