@@ -9,7 +9,7 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind
 
 from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import PauseReason, Status
 
 
 def read_backtest(
@@ -17,7 +17,7 @@ def read_backtest(
     read_interface: Callable[[str], ModelInterface | UnknownInterface],
     status: Status,
 ) -> Backtest | None:
-    """Return the latest result, or else the monitor's report of a backtest that failed."""
+    """Return the latest result, or the monitor's report of a later backtest that failed."""
 
     def read(name: str) -> Backtest | None:
         key = DocumentKey(kind=DocumentKind.BACKTEST, deployment=status.deployment, name=name)
@@ -29,17 +29,18 @@ def read_backtest(
     if isinstance(old, UnknownInterface) or isinstance(new, UnknownInterface):
         return None
     found = read(new.digest) if new.digest else None
-    if found and found.stable == old.digest:
-        return found
-    if any(state.backtest and state.backtest.facts.labels for state in status.gates.values()):
-        return None  # the ledger is unavailable
+    found = found if found and found.stable == old.digest else None
+    judged = max(
+        (one.backtest.facts.labels for one in status.gates.values() if one.backtest), default=0
+    )
+    is_held = status.pause is not None and status.pause.reason is PauseReason.TRADE_OFF
+    # Neither an outage of the ledger nor a much smaller table may remove a finding.
+    if judged and (found is None or (is_held and 2 * found.labels < judged)):
+        return None
     failure = read(name_failure(status.candidate.name, status.attempt))
     # A deleted deployment with the same name may have had the same attempt.
-    return (
-        failure
-        if failure and all(one.ended_at < failure.at for one in status.history[:1])
-        else None
-    )
+    earlier = [*(one.ended_at for one in status.history[:1]), *([found.at] if found else [])]
+    return failure if failure and all(at < failure.at for at in earlier) else found
 
 
 @lru_cache(maxsize=16)

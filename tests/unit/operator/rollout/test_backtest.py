@@ -332,3 +332,12 @@ def test_a_checkpoint_keeps_the_backtest(rollout):
     rollout.submit(EQUAL)
     status = rollout.status
     assert load_checkpoint(replace(status, gates={}), dump_checkpoint(status)).gates == status.gates
+
+
+def test_a_retry_waits_for_a_new_backtest_after_an_inconclusive_one(ledger):
+    rollout = BacktestRollout(ledger, onInconclusive="Rollback")
+    rollout.release(draw_rows(0, 0, count=100))
+    assert rollout.status.phase is Phase.ROLLED_BACK
+    rollout.memory.status = replace(rollout.status, rejected=())
+    rollout.advance(1)
+    assert show(rollout)["code"] == "WaitingForBacktest"

@@ -238,6 +238,8 @@ def _run_backtest(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
     is_optional = given.on_inconclusive is OnInconclusive.PROCEED
     if (found and found.verdict == Verdict.SAFE) or (is_optional and not spec.starts_backtests):
         return _finish_step(spec, status, step, now)
+    if found and spec.starts_backtests and status.since and found.facts.at < status.since:
+        found = None  # the step's own source may decide what an earlier backtest did not
     command = f"`sluice rollout backtest {status.deployment} TABLE`"
     if found is None and (left := given.max_duration - status.time_in_step(now)) > timedelta(0):
         who = "the monitor" if spec.starts_backtests else command
