@@ -2,6 +2,7 @@
 
 import json
 import sqlite3
+import time
 from contextlib import closing
 from types import SimpleNamespace
 
@@ -97,6 +98,18 @@ def test_a_relative_database_url_starts_at_the_working_directory(site, tmp_path,
     with closing(sqlite3.connect("past.db")) as database:
         draw(3).to_sql("past", database, index=False)
     assert site.client.backtest("risk", "sqlite:///past.db", query="past", base=site.folder).labels
+
+
+def test_the_period_does_not_depend_on_the_zone_of_the_machine(site, monkeypatch):
+    rows = draw(3).assign(day="2024-03-01")
+    try:
+        with monkeypatch.context() as patch:
+            patch.setenv("TZ", "PST8")
+            time.tzset()
+            result = site.client.backtest("risk", rows, time="day", since="2024-03-01")
+    finally:
+        time.tzset()
+    assert "before the period" not in result.left_out
 
 
 def test_a_full_disk_is_named(site):

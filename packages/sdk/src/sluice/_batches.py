@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import date
+from datetime import UTC, date
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
@@ -189,7 +189,7 @@ class Batches(Models):
                 keys=format_source("", source_options),
                 label=label,
                 time=time,
-                since=parse_range(since, None)[0],
+                since=parse_range(since, None, UTC)[0],
                 recorded=recorded,
                 assume_unseen=assume_unseen,
                 base=to_location(base, "base") if base else "",

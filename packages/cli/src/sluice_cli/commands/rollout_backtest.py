@@ -1,5 +1,6 @@
 """`sluice rollout backtest`: judge a candidate on past labels."""
 
+from datetime import UTC
 from typing import Annotated
 
 import typer
@@ -80,7 +81,7 @@ def backtest(  # noqa: PLR0913 - one argument per option
         keys=dict(parse_pairs(source, "--source", "KEY")),
         label=label,
         time=time,
-        since=parse_range(since or None, None)[0],
+        since=parse_range(since or None, None, UTC)[0],
         recorded=recorded,
         assume_unseen=assume_unseen,
         base=base,
