@@ -89,6 +89,7 @@ _BY_SECTION: dict[str, dict[str, Any]] = {
         "kpis": [],
         "review": {},
     },
+    "recording": {"sampleRate": "0.5", "maxSize": "2Gi", "retention": "24h"},
     "retraining": dict.fromkeys(("minInterval", "checkInterval", "timeout"), "1h")
     | dict.fromkeys(("minNewRecords", "maxRunsPerIncident", "historyLimit"), 10)
     | {

@@ -27,6 +27,7 @@ _KINDS = (
     *(
         "traffic",
         "features",
+        "backtest",
         "policy",
         "override",
         "token",
