@@ -17,6 +17,7 @@ from sluice.services.ci.backtest import add_backtest
 from sluice.services.ci.report import CheckReport, format_report
 from sluice.services.installation.target import Target
 from sluice_cli.main import app
+from support.console.client import open_console
 from support.eventually import eventually
 from support.file_size_limit import limit_file_size
 from typer.testing import CliRunner
@@ -128,8 +129,12 @@ def test_an_earlier_result_stops_the_rollout_and_reaches_the_approver(site):
     with pytest.raises(sluice.errors.RolloutError, match="backtest"):
         site.client.deploy(site.worse).wait()
     evidence = describe_backtests(site.target, Sheet(site.target, "risk", stable=False).request)
-    assert "proved harm" in evidence
-    assert evidence.endswith("1 earlier backtest: Harm.")
+    assert (evidence.verdict, "proved harm" in evidence.text) == ("Harm", True)
+    assert evidence.text.endswith("1 earlier backtest: Harm.")
+    with open_console(site.target) as console:
+        page = console.get("/deployments/default/risk").text
+    for text in ("proved harm in a backtest", "Stopped here", "Samples in the backtest"):
+        assert text in page
 
 
 def test_a_backtest_that_cannot_run_reports_its_cause(site):

@@ -181,3 +181,33 @@ def test_a_log_repeats_a_waiting_gate_at_growing_intervals(body):
         state = Snapshot(body=body, view=view)
         logged += [second] if log.select_lines(state, summarize_rollout(state)) else []
     assert logged == [0, 15, 30, 60, 120]
+
+
+def wait_for_labels(body, wait, **fields):
+    gate = {"name": "quality", "metric": "Accuracy", "role": "Objective", "verdict": "Inconclusive"}
+    wait = {"samples": 0, "minSamples": 2000, "timeoutSeconds": 600_000} | wait
+    gate = body["status"]["gates"][0] | gate | {"wait": wait} | fields
+    body["status"] |= {"code": "WaitingForGates", "gates": [gate]}
+
+
+def test_an_unfinished_review_is_the_next_action(body):
+    review = {"rows": "Disagreements", "basis": "Reviews", "labels": 151, "remaining": 8}
+    wait_for_labels(body, {"samples": 1900, "progress": 0.9}, review=review)
+    assert "Next: label about 8 more rows in the review queue" in render(body)
+    assert "Faster" not in render(body)
+
+
+def test_a_batch_is_recommended_only_if_no_gate_needs_requests(body):
+    wait_for_labels(body, {"code": "LivePairs"})
+    assert "send requests or score a batch; no labels" in render(body)
+    gates = body["status"]["gates"]
+    gates.append(gates[0] | {"name": "slo", "metric": "ErrorRate"})
+    assert "send requests; no labels" in render(body)
+
+
+def test_the_advice_of_a_backtest_is_shown_only_while_labels_are_needed(body):
+    past = {"verdict": "Inconclusive", "submission": 1, "labels": 0, "message": "Use newer rows"}
+    body["status"]["backtest"] = past
+    assert "Use newer rows" not in render(body)
+    wait_for_labels(body, {})
+    assert "Use newer rows" in render(body)

@@ -11,6 +11,8 @@ from sluice_core.types import Verdict
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.judge.pairs.findings import describe_label_problem, list_pair_figures
+from sluice_operator.judge.pairs.losses import AbsoluteError, SquaredError
+from sluice_operator.judge.pairs.measure import Figure
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.segment_findings import describe_gaps, find_harmed_segment
 from sluice_operator.judge.verdict import summarize
@@ -73,9 +75,8 @@ def summarize_backtest(spec: Spec, status: Status) -> BacktestFinding | None:
 def _give_reason(name: str, found: GateBacktest) -> str:
     if found.obstacle and found.concern in {None, Concern.NO_ANCHOR, Concern.CUMULATIVE_LOSS}:
         return found.obstacle
-    styles = {True: ".1%", False: ".4g"}
     figures = ", ".join(
-        f"{one.name} {one.candidate:{styles[one.is_share]}} vs {one.stable:{styles[one.is_share]}}"
+        f"{one.name} {_format_value(one, one.candidate)} vs {_format_value(one, one.stable)}"
         for one in list_pair_figures(found.test, found.evidence)[:2]
     )
     finding = f"{FINDINGS[found.concern]}, with" if found.concern else "measured"
@@ -87,12 +88,20 @@ def _give_reason(name: str, found: GateBacktest) -> str:
     return describe_gate(found, text)
 
 
+def _format_value(figure: Figure, value: float) -> str:
+    text = format(value, ".1%" if figure.is_share else ".4g")
+    return f"{float(text):,.0f}" if "e+0" in text else text
+
+
 def describe_gate(found: GateBacktest, figures: str = "") -> str:
     """Give one gate's figures, and what it lacks for a verdict."""
     test, evidence = found.test, found.evidence
     if evidence.paired is None:
         return "not judged"
     figures = figures or summarize(test, evidence)
+    is_clipped = evidence.samples and isinstance(MEASURES[test.kind], AbsoluteError | SquaredError)
+    if is_clipped and "clipped" not in figures:  # the unclipped error can be far larger
+        figures += ", with outlying labels clipped"
     if evidence.verdict is Verdict.HARM:
         segment = find_harmed_segment(test, evidence)
         return f"{figures}; most clearly worse for {segment.name}" if segment else figures

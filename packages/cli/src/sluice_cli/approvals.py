@@ -73,6 +73,7 @@ def show_request(target: Target, name: str, output: Output, *, stable: bool) -> 
         return
     console.print(_render_request(request))
     sheet = Sheet(target, name, stable=stable)
+    sheet.request = request  # with its backtest
     for model in sheet.list_unattached() if sheet.stable else ():
         with suppress(*KNOWN_ERRORS):  # the notes report a missing evaluation
             sheet.load(model)
@@ -103,7 +104,7 @@ def _choose_action(request: ApprovalRequest, sheet: Sheet) -> NextAction | None:
         others = " or ".join(f"`--role {one.role}`" for one in due[1:])
         text += f" (in another role, use {others})" if others else ""
         return NextAction(text, due[0].list_words(request))
-    if request.harm:
+    if request.harm and request.harm.attempt:
         attempt = str(request.harm.attempt)
         return NextAction("see the evidence", ("rollout", "explain", name, "--attempt", attempt))
     if request.trade_offs and not request.unmet:

@@ -46,8 +46,7 @@ def show_approval(
     results = [
         try_backend("model registry", partial(sheet.load, m)) for m in sheet.list_unattached()
     ]
-
-    backtest = visit.reads.read("ledger", partial(describe_backtests, target, sheet.request))
+    results.append(_add_backtest(visit, target, sheet))
 
     def find_denial(choice: Choice) -> str:
         return visit.access.find_first_denial(choice.rights, namespace, name)
@@ -58,10 +57,7 @@ def show_approval(
         name=name,
         target=target,
         sheet=sheet,
-        backtest="" if isinstance(backtest, Problem) else backtest,
-        problems=list(
-            dict.fromkeys(one for one in (*results, backtest) if isinstance(one, Problem))
-        ),
+        problems=list(dict.fromkeys(one for one in results if isinstance(one, Problem))),
         comparison=comparison,
         name_condition=name_condition,
         find_denial=find_denial,
@@ -97,6 +93,7 @@ def decide(
         problem = describe_error(error)
         if problem.code in _STALE_CODES:
             raise RefusalError(HTTPStatus.CONFLICT, problem.message) from error
+    _add_backtest(visit, target, sheet)  # the approval screen reports a problem
     decisions = sheet.request.decisions
     return visit.render(
         "console/decision.html",
@@ -123,6 +120,14 @@ def locate_sign_off(visit: Visit, namespace: str, name: str) -> str:
         if choice in sheet.due_choices and not denial:
             return _locate_form(sheet, choice)
     return build_link("deployments", namespace, name, "approval")
+
+
+def _add_backtest(visit: Visit, target: Target, sheet: Sheet) -> Problem | None:
+    found = visit.reads.read("ledger", partial(describe_backtests, target, sheet.request))
+    if isinstance(found, Problem):
+        return found
+    sheet.request = found.add_to(sheet.request)
+    return None
 
 
 def _require_view(visit: Visit, namespace: str, name: str) -> Target:

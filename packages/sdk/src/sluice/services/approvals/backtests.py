@@ -1,6 +1,7 @@
 """Tells an approver how a model did in its backtests."""
 
-from typing import Final
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 from sluice_core.text import format_count
 
@@ -13,24 +14,35 @@ from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
 _NO_LEDGER: Final = frozenset({"LedgerNotFound", "NotInstalled", "ComponentNotInstalled"})
 
 
-def describe_backtests(target: Target, request: ApprovalRequest) -> str:
-    """Return the model's latest result with the verdicts before it, or "" if it has none."""
+class BacktestEvidence(NamedTuple):
+    """A model's latest result, and its verdict if that is about the current stable model."""
+
+    text: str = ""
+    verdict: str = ""
+
+    def add_to(self, request: ApprovalRequest) -> ApprovalRequest:
+        """Return the request with this evidence."""
+        return replace(request, backtest=self.text, backtest_verdict=self.verdict)
+
+
+def describe_backtests(target: Target, request: ApprovalRequest) -> BacktestEvidence:
+    """Return the model's latest result with the verdicts before it."""
     if request.stable is None:
-        return ""
+        return BacktestEvidence()
     try:
         with choose_installation(target).open_ledger("audit") as ledger:
             known, _ = read_submissions(ledger, request.deployment)
     except KNOWN_ERRORS as error:
         is_absent = getattr(error, "code", "") in _NO_LEDGER
-        return "" if is_absent else f"Backtests cannot be read: {format_message(error)}"
+        problem = f"Backtests cannot be read: {format_message(error)}"
+        return BacktestEvidence("" if is_absent else problem)
     wanted = request.digest or request.model.uri
     if not (own := [one for one in known if wanted in {one.candidate, one.model}]):
-        return ""
+        return BacktestEvidence()
     *earlier, last = own
     text = f"{last.summary} It ran on {format_time(last.at)}, as submission {last.number}."
-    if request.stable.digest not in {"", last.stable}:
-        text = f"Against an earlier stable model: {text}"
-    verdicts = ", ".join(one.verdict for one in earlier)
-    return (
-        f"{text} {format_count(len(earlier), 'earlier backtest')}: {verdicts}." if earlier else text
-    )
+    if verdicts := ", ".join(one.verdict for one in earlier):
+        text += f" {format_count(len(earlier), 'earlier backtest')}: {verdicts}."
+    if (request.stable.digest or request.stable.uri) not in {last.stable, last.stable_model}:
+        return BacktestEvidence(f"Against an earlier stable model: {text}")
+    return BacktestEvidence(text, last.verdict)

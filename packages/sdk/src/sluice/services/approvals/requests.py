@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
@@ -176,7 +176,7 @@ def read_request(
             _wait_for_assessment(place, body, subject)
             body, subject = read_subject(place, name, stable=stable)
     request = build_request(place, body, subject)
-    return replace(request, backtest=describe_backtests(target, request))
+    return describe_backtests(target, request).add_to(request)
 
 
 def attach_missing(target: Target, request: ApprovalRequest, workspace: Path) -> None:

@@ -55,10 +55,10 @@ class RolloutVerdict:
     """What one rollout attempt has shown about a model.
 
     Attributes:
-        attempt: The number of the attempt.
+        attempt: The number of the attempt, or 0 for a backtest outside of one.
         outcome: How it ended, such as `RolledBack`. Also `InProgress` for an attempt with proven
             harm, and `Overturned` if late labels contradict a promotion.
-        is_harm: Whether live traffic proved the model harmful.
+        is_harm: Whether a gate proved the model harmful.
         summary: The result in plain words.
         cause: The controller's reason, with its statistics.
         ended_at: When the attempt ended. None for `InProgress` and `Overturned`.
@@ -70,6 +70,11 @@ class RolloutVerdict:
     summary: str
     cause: str = field(repr=False)
     ended_at: datetime | None = None
+
+    @property
+    def origin(self) -> str:
+        """Where the result was found, such as `attempt 2`."""
+        return f"attempt {self.attempt}" if self.attempt else "a backtest"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,6 +120,7 @@ class ApprovalRequest:
         changes: How the settings differ from those of the stable model, as text by field.
         trade_offs: The findings of gates, if the decision is about accepting them.
         backtest: The result of the model's latest backtest, if it has one. Lists omit it.
+        backtest_verdict: Its verdict, if it was against the current stable model.
     """
 
     deployment: str
@@ -136,6 +142,7 @@ class ApprovalRequest:
     changes: Mapping[str, str] = field(default_factory=dict, repr=False)
     trade_offs: tuple[str, ...] = field(default=(), repr=False)
     backtest: str = field(default="", repr=False)
+    backtest_verdict: str = field(default="", repr=False)
 
     @property
     def digest(self) -> str:
@@ -151,7 +158,14 @@ class ApprovalRequest:
     def harm(self) -> RolloutVerdict | None:
         """The latest proof that the model is harmful, unless it was promoted afterwards."""
         decisive = [one for one in self.verdicts if one.is_harm or one.outcome == "Promoted"]
-        return decisive[-1] if decisive and decisive[-1].is_harm else None
+        if decisive and decisive[-1].is_harm:
+            return decisive[-1]
+        if self.backtest_verdict != "Harm":
+            return None
+        summary = "It is worse than the stable model on past labels."
+        return RolloutVerdict(
+            attempt=0, outcome="Backtested", is_harm=True, summary=summary, cause=self.backtest
+        )
 
     def summarize(self) -> dict[str, str]:
         """Return what the decision is about, as text by title."""
@@ -165,7 +179,7 @@ class ApprovalRequest:
                 f"attempt {one.attempt}": "PROVEN HARMFUL. " * one.is_harm + one.summary
                 for one in self.verdicts
             },
-            "backtest": self.backtest,
+            "backtest": "PROVEN HARMFUL. " * (self.backtest_verdict == "Harm") + self.backtest,
             "digest": self.digest or "none",
             "policy digest": self.policy_digest,
             "governance": self.policy and f"policy {self.policy}, class {self.risk_class}",

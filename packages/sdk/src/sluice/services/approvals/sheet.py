@@ -211,6 +211,8 @@ class Sheet:
             return ""
         if self.request.unmet or not self.request.policy:
             return "Do not approve it."
+        if self.request.backtest_verdict == "Harm":  # which may stop a retry too
+            return "Its approvals are still valid."
         return "Its approvals are still valid, so a retry would release it again."
 
     @property
@@ -261,7 +263,7 @@ class Sheet:
         if not self.is_current or (request.policy and not self.is_assessed):
             return "unknown", f"The controller has not assessed {title} yet."
         if harm := request.harm:
-            return "bad", f"{title} was proven harmful in attempt {harm.attempt}."
+            return "bad", f"{title} was proven harmful in {harm.origin}."
         return self._conclude_unmet() if request.unmet else self._conclude_met()
 
     def _conclude_met(self) -> tuple[str, str]:

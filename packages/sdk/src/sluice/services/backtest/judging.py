@@ -143,6 +143,7 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
         model=hide_passwords(trial.candidate.uri),
         candidate=trial.candidate.digest,
         stable=trial.stable.digest,
+        stable_model=hide_passwords(trial.stable.uri),
         sketches=known.sketches,
         period=known.period,
     )

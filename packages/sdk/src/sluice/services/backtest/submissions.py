@@ -27,6 +27,8 @@ class Submission(BaseModel):
     candidate: str
     stable: str
     """The digests of both packages."""
+    stable_model: str = ""
+    """The URI of stable, because a deployment need not pin its digest."""
     sketches: tuple[tuple[int, ...], ...]
     """The smallest hashes of each model's inputs, cut to 32 bits."""
     period: tuple[float, float] | None

@@ -118,8 +118,8 @@ class ReviewQueue:
         if self.rollout:
             return self.rollout.describe()
         return Text(
-            "rows are queued while the ModelDeployment has `monitor: {{review: {{}}}}` and"
-            " receives requests, and leave the queue once labelled (see {})",
+            "new predictions are queued while a shadow waits for labels or the ModelDeployment has"
+            " `monitor: {{review: {{}}}}`, and leave the queue once labelled (see {})",
             format_hint(self.target, "review", "list", "--labelled"),
         )
 

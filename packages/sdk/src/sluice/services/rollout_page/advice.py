@@ -11,6 +11,7 @@ from sluice_operator.rollout.status import PauseReason, Status
 from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.gate_line import needs_labels
+from sluice.services.rollouts.routes import count_unfinished_reviews
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
 from sluice.services.rollouts.view import (
     RolloutView,
@@ -109,7 +110,10 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
     """Promise progress only while every awaited gate is counting."""
     waits = [one.status for one in tiles if "wait" in one.status]
     if any(one["wait"].get("code") == "LivePairs" for one in waits):
-        return "Send requests or score a batch. No labels are needed."
+        batch = " or score a batch" * all(map(needs_labels, waits))
+        return f"Send requests{batch}. No labels are needed."
+    if count_unfinished_reviews(one.status for one in tiles):
+        return "The review is not finished."
     if empty := [one for one in waits if not one["wait"]["samples"]]:
         labels = ", and submit their labels with `sluice ledger label FILE`"
         if all(map(needs_labels, empty)):

@@ -68,7 +68,9 @@ def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> tuple[str, str]:
     """Return the cause of a rollback in plain words, and a gate's statistics if there are any."""
     for one in tiles:
         if one.is_deciding and cause.startswith(f"Gate {one.line.name}:"):
-            return f"Gate “{one.line.name}” proved harm. {one.sentence}", hide_passwords(cause)
+            basis = " in a backtest" if one.status.get("fromBacktest") else ""
+            text = f"Gate “{one.line.name}” proved harm{basis}. {one.sentence}"
+            return text, hide_passwords(cause)
     return hide_passwords(cause), ""
 
 

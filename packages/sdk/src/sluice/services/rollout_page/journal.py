@@ -72,7 +72,10 @@ def read_outline(journal: str) -> Outline:
         if entry.before is not None and entry.before.attempt and index in sampled:
             _add_snapshot(series, entry, entry.before)
     polls = (index for index in reversed(range(len(lines))) if _POLL in lines[index])
-    with_spec = (_parse(line) for line in reversed(lines[: next(polls, 0) or 1]) if _SPEC in line)
+    end = next(polls, 0)
+    if end and _parse(lines[end]).seen.backtest:  # it can decide in the pass that adds its gates
+        end += 1
+    with_spec = (_parse(line) for line in reversed(lines[: end or 1]) if _SPEC in line)
     return Outline(
         series=series,
         since=_read_time(lines[0]),

@@ -70,6 +70,9 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
         rows.append(("Bake", f"Keep the old model ready for {format_duration(spec.rollback.bake)}"))
     places = [(one.phase, one.step) for one in decisions]
     places += [(status.phase.value, status.step)] if status and is_running else []
+    gates = ((status.gates if status else None) or record.states).values()
+    if plan and plan[0].backtest and any(one.rests_on_backtest for one in gates):
+        places.append((Phase.PROGRESSING.value, 0))  # a stored result decides before the first step
     last_step = max((step for phase, step in places if phase in _IN_STEP), default=-1)
     after = {"Promoting": len(plan), "Baking": len(plan) + 1}
     reached = max([last_step, *(after.get(phase, -1) for phase, _ in places)])
@@ -80,7 +83,7 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
     else:
         current = "Stopped here" if record.ending or status else "Running"
     skipped = {*range(last_step + 1, len(plan)), *_find_skipped(record, plan)}
-    if all(one.reason != "Backtested" for one in record.decisions):
+    if not any(one.backtest and one.backtest.facts.labels for one in gates):
         skipped.update(index for index, step in enumerate(plan) if step.backtest)
     states = ["Skipped" if index in skipped else "Done" for index in range(reached)]
     states += [current] if reached >= 0 else []

@@ -246,9 +246,8 @@ def _format_briefly(value: float, style: Callable[[float], str]) -> str:
 
 
 def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]:
-    facts = (
-        [("Samples in all steps", format_number(shown["samples"]))] if "samples" in shown else []
-    )
+    title = "Samples in the backtest" if shown.get("fromBacktest") else "Samples in all steps"
+    facts = [(title, format_number(shown["samples"]))] if "samples" in shown else []
     if not shown.get("samples", 1):
         return facts
     style = unit.format if unit else format_number

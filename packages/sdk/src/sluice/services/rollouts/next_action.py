@@ -153,15 +153,14 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     if status.get("code") in {"WaitingForMetrics", "WaitingForMetricsSource", "NoMetrics"}:
         yield NextAction("restore the data of the gates, and the rollout continues automatically")
     yield from (NextAction(line.remedy) for line in lines if line.remedy)
+    yield from (NextAction(one.text, one.words) for one in snapshot.routes if one.is_started)
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
     spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
+    sent = "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"
     if any(one["wait"].get("code") == "LivePairs" for one in empty):
-        yield NextAction("send requests or score a batch; no labels are needed")
+        yield NextAction(f"{sent}; no labels are needed")
     if any(map(needs_labels, empty)):
-        sent = (
-            "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"
-        )
         yield NextAction(f"{sent}, and submit their labels", ("ledger", "label", "FILE"))
     if empty and (spent >= FIRST_REQUEST_SECONDS or status.get("pause")):
         yield NextAction("make sure that the deployment receives requests")

@@ -1,7 +1,7 @@
 """Recommends the fastest sound routes to a quality verdict, for plans and waiting rollouts."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from math import inf
@@ -16,10 +16,11 @@ from sluice_operator.rollout.gates import VS_ANCHOR
 
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds
-from sluice.services.rollouts.gate_line import MIN_PROGRESS, measure_wait, needs_labels
+from sluice.services.rollouts.gate_line import MIN_PROGRESS, Fields, measure_wait, needs_labels
 
 BATCH, WAIT = "Batch", "Wait"
 _WAITS: Final = ("WaitingForGates", "Inconclusive")
+_OBSTACLES: Final = frozenset({"LivePairs", "DominantUser", "LabelMismatch"})
 _SOON_SECONDS: Final = 6 * 3600
 """A shorter wait is not worth the work of any other route."""
 
@@ -30,11 +31,13 @@ class Route(NamedTuple):
     kind: str
     text: str
     words: Sequence[str] = ()
+    is_started: bool = False
+    """Whether a user has begun this route, and has to finish it."""
 
     @property
     def is_shortcut(self) -> bool:
         """Whether this is an optional way to get a verdict sooner."""
-        return self.kind not in {BATCH, WAIT}
+        return self.kind not in {BATCH, WAIT} and not self.is_started
 
     def to_dict(self, target: Target) -> dict[str, Any]:
         """Return the form that `-o json` prints."""
@@ -72,10 +75,21 @@ def choose_routes(need: LabelNeed) -> list[Route]:
     if need.seconds <= _SOON_SECONDS:
         left = format_seconds(max(need.seconds, 1))
         return [Route(WAIT, f"wait, because enough labels arrive in about {left}")]
-    words = ("label", need.name) if need.has_inputs else ("export", need.name, "review.csv")
-    review = Route("Review", f"label {need.review} in the review queue", ("review", *words))
+    review = _build_review_route(need.name, need.review, has_inputs=need.has_inputs)
     routes = [*_list_backtests(need), *([review] if need.review else [])]
     return routes[::-1] if need.backtest else routes
+
+
+def _build_review_route(name: str, rows: str, *, has_inputs: bool) -> Route:
+    words = ("label", name) if has_inputs else ("export", name, "review.csv")
+    return Route("Review", f"label {rows} in the review queue", ("review", *words))
+
+
+def count_unfinished_reviews(gates: Iterable[Fields]) -> int:
+    """Return how many labels a started review still needs. They do not arrive by waiting."""
+    reviews = [one["review"] for one in gates if "review" in one]
+    is_started = any(one.get("basis") == "Reviews" and one.get("labels") for one in reviews)
+    return max(one.get("remaining", 0) for one in reviews) if is_started else 0
 
 
 def _list_backtests(need: LabelNeed) -> Iterator[Route]:
@@ -88,7 +102,7 @@ def _list_backtests(need: LabelNeed) -> Iterator[Route]:
         text = f"{first}backtest on the {need.recorded:,} recorded rows that have a label"
         yield Route("RecordedBacktest", text, (*words, "--recorded"))
     else:
-        rows = "more labelled rows" if past else "labelled rows"
+        rows = "more labelled rows" if past.get("labels") else "labelled rows"
         text = f"{first}backtest on {rows} that neither model has learned from"
         yield Route("Backtest", text, (*words, "TABLE"))
 
@@ -125,10 +139,15 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         route = build_batch_route(name_of(body), spec["model"]["uri"])
         restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
         return [route._replace(text=route.text + restart)]
+    has_inputs = spec.get("recording") is not None
+    left = count_unfinished_reviews(status.get("gates", ()))
+    if left and status["code"] in _WAITS and not codes & _OBSTACLES:
+        rows = f"about {format_count(left, 'more row')}"
+        route = _build_review_route(name_of(body), rows, has_inputs=has_inputs)
+        return [route._replace(is_started=True)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
-    has_obstacle = codes & {"LivePairs", "DominantUser", "LabelMismatch"}
-    if has_obstacle or not (gates and is_shadow and status["code"] in _WAITS):
+    if codes & _OBSTACLES or not (gates and is_shadow and status["code"] in _WAITS):
         return []
     need = LabelNeed(
         name=name_of(body),
@@ -137,7 +156,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
         backtest=status.get("backtest") or {},
         recorded=count_recorded_labels(body),
-        has_inputs=spec.get("recording") is not None,
+        has_inputs=has_inputs,
         review=_describe_review(gates),
     )
     return choose_routes(need)

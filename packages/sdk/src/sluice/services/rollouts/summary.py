@@ -10,7 +10,12 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
 
-from sluice.services.rollouts.gate_line import GateLine, describe_gate, describe_timeout
+from sluice.services.rollouts.gate_line import (
+    GateLine,
+    describe_gate,
+    describe_timeout,
+    needs_labels,
+)
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
 from sluice.services.rollouts.preview import SIGN_OFF, describe_preview
@@ -283,9 +288,13 @@ def _list_notes(snapshot: Snapshot) -> Iterator[str]:
 
 def _describe_backtest(snapshot: Snapshot) -> Iterator[str]:
     past = snapshot.view["backtest"]
-    if list_current_gates(snapshot.body):
-        result = f"{past['verdict']} on {past['labels']:,} labels from {past['source']}"
-        yield past["message"] if past["verdict"] == "Inconclusive" else f"backtest: {result}"
+    gates = list_current_gates(snapshot.body)
+    if gates and past["verdict"] != "Inconclusive":
+        yield f"backtest: {past['verdict']} on {past['labels']:,} labels from {past['source']}"
+    elif any("wait" in one and needs_labels(one) for one in gates):  # its advice still applies
+        yield past["message"]
+    elif gates:
+        yield "backtest: Inconclusive; `--verbose` shows why"
 
 
 def _is_shown_elsewhere(snapshot: Snapshot, condition: Object) -> bool:
