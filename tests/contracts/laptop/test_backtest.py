@@ -16,6 +16,7 @@ from sluice.services.approvals.sheet import Sheet
 from sluice.services.ci.backtest import add_backtest
 from sluice.services.ci.report import CheckReport, format_report
 from sluice.services.installation.target import Target
+from sluice.services.rollouts.status import open_rollouts
 from sluice_cli.main import app
 from support.console.client import open_console
 from support.eventually import eventually
@@ -148,6 +149,8 @@ def test_the_monitor_backtests_on_recorded_traffic_and_no_new_label_is_needed(si
     client, rows = site.client, draw(4)
     scored = client.predict_batch("risk", rows[["a", "b"]]).predictions
     client.label(scored["request_id"], rows["y"])
+    objects = open_rollouts(site.target)
+    eventually(lambda: objects.find("risk")["status"].get("recordedLabels") == 3000, within=30)
     body = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
     model = {"uri": site.equal.uri}
     (rollout,) = client.apply(

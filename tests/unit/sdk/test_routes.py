@@ -9,7 +9,7 @@ from sluice.services.policy.default_policy import QualityGate
 from sluice.services.policy.deployment_file import format_deployment
 from sluice.services.rollouts.routes import list_routes
 from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
-from sluice_operator.controller.recording import describe_recording
+from sluice_operator.controller.recording import count_recorded_labels, describe_recording
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 WAIT = {"samples": 10, "minSamples": 2000, "progress": 0.0, "timeoutSeconds": 600_000}
@@ -25,10 +25,10 @@ def draft(metric="Accuracy", **options):
 
 def record(labelled, **more):
     policy = RecordingPolicy(sample_rate=1, max_bytes=100, retention_seconds=1)
-    (one,) = describe_recording(
+    conditions = describe_recording(
         RecordingStatus(policy=policy, rows=9000, labelled=labelled, oldest=1, **more)
     )
-    return {"conditions": [{"type": one.type, "message": one.message}]}
+    return {"recordedLabels": count_recorded_labels(conditions)}
 
 
 @pytest.mark.parametrize(

@@ -2751,6 +2751,11 @@ spec:
                   a backtest.
                 type: string
                 maxLength: 262144
+              recordedLabels:
+                description: Recorded rows with a label. Absent if there are none, or personal inputs
+                  are withheld.
+                type: integer
+                minimum: 0
               history:
                 description: Finished attempts, newest last.
                 type: array

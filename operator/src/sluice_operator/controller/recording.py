@@ -2,7 +2,7 @@
 
 import logging
 import threading
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from datetime import UTC, datetime
 
@@ -14,6 +14,7 @@ from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
 from sluice_operator.backend.objects import parse_quantity
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.workqueue import Key, WorkQueue
+from sluice_operator.message import Message
 from sluice_operator.rollout.conditions import Condition
 
 REFRESH_SECONDS, LOCAL_REFRESH_SECONDS = 60.0, 3.0
@@ -118,13 +119,15 @@ class RecordingSync:
 
 def describe_recording(status: RecordingStatus) -> tuple[Condition, ...]:
     """Return the condition, unless recording is off and no rows remain."""
-    stored = "no rows are stored"
+    stored, labels = "no rows are stored", 0 if status.withheld else status.labelled
     if status.oldest is not None:
         since = f"{datetime.fromtimestamp(status.oldest, UTC):%Y-%m-%d %H:%M} UTC"
         stored = f"{format_count(status.rows, 'row')} since {since}, {status.labelled:,} labelled"
     if (policy := status.policy) is None:
         return (
-            _report("Stopped", f"stopped; kept until they expire: {stored}") if status.rows else ()
+            _report("Stopped", f"stopped; kept until they expire: {stored}", labels)
+            if status.rows
+            else ()
         )
     parts = [f"{stored} ({status.bytes / policy.max_bytes:.0%} of maxSize)"]
     if policy.sample_rate < 1:
@@ -136,7 +139,13 @@ def describe_recording(status: RecordingStatus) -> tuple[Condition, ...]:
         parts.append(f"{format_count(status.dropped, 'row')} dropped{cause}")
     if status.withheld:
         parts.append(f"personal columns are withheld: {', '.join(status.withheld)}")
-    return _report("RowsDropped" if status.problem else "Recording", "; ".join(parts))
+    return _report("RowsDropped" if status.problem else "Recording", "; ".join(parts), labels)
+
+
+def count_recorded_labels(conditions: Iterable[Condition]) -> int:
+    """Return how many labelled rows a backtest could read."""
+    messages = (one.message for one in conditions if one.type == INPUTS_RECORDED)
+    return sum(one.params["labels"] for one in messages if isinstance(one, Message))
 
 
 def _to_policy(wanted: Recording) -> RecordingPolicy:
@@ -148,6 +157,6 @@ def _to_policy(wanted: Recording) -> RecordingPolicy:
     )
 
 
-def _report(reason: str, message: str) -> tuple[Condition, ...]:
-    text, is_true = format_message(message), reason == "Recording"
+def _report(reason: str, message: str, labels: int = 0) -> tuple[Condition, ...]:
+    text, is_true = Message(reason, format_message(message), labels=labels), reason == "Recording"
     return (Condition(type=INPUTS_RECORDED, status=is_true, reason=reason, message=text),)

@@ -22,6 +22,7 @@ from sluice_kube.resources import Object
 from sluice_operator.controller.clearance_status import format_waiting_change
 from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
+from sluice_operator.controller.recording import count_recorded_labels
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.judge.bursts import find_burst_size
@@ -172,6 +173,7 @@ class StatusView:
             "backtestGates": json.dumps([gate.to_dict() for gate in spec.gates])
             if get_code(status.message) == WAITING and spec.starts_backtests
             else None,
+            "recordedLabels": count_recorded_labels(self.external.conditions) or None,
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,

@@ -767,6 +767,8 @@ class ModelDeploymentStatus(StatusModel):
     """The backtest of the latest attempt, if it has one."""
     backtest_gates: Annotated[str, Field(max_length=262_144)] | None = None
     """The effective gates as JSON, while the rollout waits for the monitor to run a backtest."""
+    recorded_labels: Count | None = None
+    """Recorded rows with a label. Absent if there are none, or personal inputs are withheld."""
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
     registry: RegistryStatus | None = None

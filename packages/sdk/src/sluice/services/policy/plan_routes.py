@@ -18,7 +18,6 @@ from sluice.services.rollouts.routes import (
     Route,
     build_batch_route,
     choose_routes,
-    count_recorded_labels,
 )
 
 _DAY = 86_400
@@ -39,7 +38,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         seconds=max(map(_find_seconds, planned)),
         has_backtest_step=spec.strategy.backtest is not None,
         backtest={},
-        recorded=count_recorded_labels(applied),
+        recorded=(applied.get("status") or {}).get("recordedLabels", 0),
         has_inputs=spec.recording is not None,
         review=_describe_review(gates) if all(one["awaitedIn"] for one in planned) else "",
     )

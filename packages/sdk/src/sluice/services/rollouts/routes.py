@@ -8,7 +8,6 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from sluice_core.api.metric import PAIRED_ONLY
-from sluice_core.api.recording import INPUTS_RECORDED
 from sluice_core.text import format_count
 from sluice_kube.resources import Object, name_of
 from sluice_operator.judge.backtest import MAX_SUBMISSIONS
@@ -116,14 +115,6 @@ def build_batch_route(name: str, uri: str) -> Route:
     )
 
 
-def count_recorded_labels(body: Object) -> int:
-    """Return the operator's latest count, so that a status needs no access to the ledger."""
-    conditions = (body.get("status") or {}).get("conditions", ())
-    text = "".join(one["message"] for one in conditions if one["type"] == INPUTS_RECORDED)
-    found = re.search("([0-9][0-9,]*) labelled", text)
-    return int(found[1].replace(",", "")) if found and "withheld" not in text else 0
-
-
 def list_routes(body: Object, now: datetime) -> list[Route]:
     """Return the routes for a rollout that waits for its gates."""
     status, spec = body["status"], body["spec"]
@@ -155,7 +146,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         seconds=max(_estimate_seconds(one["wait"], measure_wait(status, now)) for one in gates),
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
         backtest=status.get("backtest") or {},
-        recorded=count_recorded_labels(body),
+        recorded=status.get("recordedLabels", 0),
         has_inputs=has_inputs,
         review=_describe_review(gates),
     )

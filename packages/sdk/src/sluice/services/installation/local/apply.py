@@ -1,9 +1,11 @@
 """Applies and deletes the objects of a state directory."""
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from sluice_base.errors import CodedError
 from sluice_core.api.access import Access
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import Documents, load_documents
@@ -79,8 +81,22 @@ def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
             hint="specify the project file, relative to the file that you apply",
             code="ProjectFileNotFound",
         )
+    step = wanted.spec.strategy.backtest
+    if retraining.project and step and not (step.source or wanted.spec.recording):
+        _warn_without_reserve(Path(retraining.project))
     spec = wanted.spec.model_copy(update={"retraining": retraining})
     return wanted.model_copy(update={"spec": spec})
+
+
+def _warn_without_reserve(file: Path) -> None:
+    from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
+
+    with suppress(CodedError):  # retraining reports an invalid project
+        if (project := load_project(file)).refit and project.reserve is None:
+            warn(
+                f"{file.name} refits on all rows, so retrained models have none for their backtest"
+                " and wait for new labels; add `reserve: {share: 0.1}` to it"
+            )
 
 
 def _resolve_table(wanted: ModelDeployment, base: Path) -> ModelDeployment:
