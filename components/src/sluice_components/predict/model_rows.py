@@ -100,7 +100,8 @@ class ModelRows:
     @property
     def accepted(self) -> Mask:
         """Which rows have a prediction."""
-        return np.logical_and(np.concatenate(self._chunks["accepted"]), ~self._lacking)
+        accepted: Mask = np.concatenate(self._chunks["accepted"]) & ~self._lacking
+        return accepted
 
     def select_scores(self, rows: Mask) -> ModelScores:
         """Return the results for some rows."""
