@@ -59,7 +59,7 @@ def test_a_new_model_gets_the_default_policy_and_keeps_it(deploy, package):
     first = deploy(FIRST)
     quality = yaml.safe_load(f"{{{build_quality_gate(package).fields}}}")
     assert quality.items() <= first["gates"][0].items()
-    assert first["strategy"]["steps"][1]["analysis"]["gates"][0] == "quality"
+    assert first["strategy"]["steps"][2]["analysis"]["gates"][0] == "quality"
     assert first["model"]["uri"] == FIRST.uri
     assert deploy(SECOND) == first | {"model": first["model"] | {"uri": SECOND.uri}}
 
