@@ -9,12 +9,14 @@ data:
     name: flights
     source: {path: flights.csv}
     schema:
+    - {name: id, type: integer}
     - {name: dep_delay, type: float}
     - {name: distance, type: float}
     - {name: hour, type: float}
     - {name: origin, type: string}
     - {name: arr_delay, type: float}
     target: {column: arr_delay, above: 15, name: late}
+    entity: [id]  # many flights have equal inputs, so a backtest needs it to find training rows
     features: {numeric: [dep_delay, distance, hour], categorical: [origin]}
     split: {method: random, holdout: 0.3}
     estimator: {class: sklearn.linear_model.LogisticRegression}

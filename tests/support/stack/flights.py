@@ -32,7 +32,7 @@ def read_flights(unit: int) -> pd.DataFrame:
     file = Path(package.origin).with_name("data") / "flights.csv.zip"
     year = pd.read_csv(file, usecols=["month", "arr_delay", *INPUTS]).dropna()
     june = year[year.pop("month") == 6].sample(frac=1, random_state=7)
-    return june.assign(dep_delay=june["dep_delay"] * unit)
+    return june.assign(dep_delay=june["dep_delay"] * unit, id=june.index)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
