@@ -51,6 +51,16 @@ CANARY = deployment(
         "maxWeightBeforeObjectives": 50,
         "steps": [
             {"preview": {"testers": ["qa"]}},
+            {
+                "backtest": {
+                    "source": "s3://data/past.db",
+                    "query": "outcomes",
+                    "label": "left",
+                    "cronJob": "backtest",
+                    "maxDuration": "2h",
+                    "onInconclusive": "Pause",
+                }
+            },
             {"name": "copy", "mirror": {"percent": 50}},
             {"setWeight": 10},
             {
@@ -90,6 +100,7 @@ CANARY = deployment(
         "riskClass": "High",
         "featureSources": [{"view": "visits", "source": "s3://data/visits"}],
     },
+    recording={"sampleRate": "0.5", "maxSize": "2Gi", "retention": "720h"},
     rollback={"bake": "30m"},
     suspend=False,
     progressDeadline="10m",
