@@ -9,6 +9,7 @@ import numpy as np
 import pandas as pd
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_components.backtest.scoring import BacktestJob, score_table
+from sluice_components.project.source import Source
 from sluice_package.digest import MANIFEST
 from sluice_package.package import ModelPackage
 from sluice_package.seal import seal
@@ -56,7 +57,7 @@ def build_job(candidate: ModelPackage, **keys: Any) -> BacktestJob:
 def score(candidate: ModelPackage, rows: pd.DataFrame, **keys: Any) -> ScoredRows:
     """Score the rows as a CSV file."""
     rows.to_csv(candidate.folder.parent / "table.csv", index=False)
-    return score_table(build_job(candidate, **keys), "table.csv", None)
+    return score_table(build_job(candidate, **keys), Source(path="table.csv"))
 
 
 def copy_without(package: ModelPackage, to: Path, *files: str, **parts: Any) -> ModelPackage:

@@ -19,6 +19,7 @@ import pandas as pd
 import sluice
 from datasets import DEMAND, DIAMONDS, INSURANCE, SCRATCH, WAGES, Dataset, read_parts
 from sluice_components.backtest.scoring import BacktestJob, score_table
+from sluice_components.project.source import Source
 from sluice_package.package import ModelPackage
 
 NEW_ROWS: Final = 5000
@@ -63,7 +64,7 @@ def run_cases(dataset: Dataset, folder: Path) -> Iterator[dict[str, Any]]:
         seen = parts.training.tail(count).drop(columns=dataset.target)
         rows = pd.concat([seen, parts.later[:NEW_ROWS]]).sample(frac=1, random_state=1)
         FORMS[form](rows).to_parquet(folder / "table.parquet", index=False)
-        found = score_table(job, "table.parquet")
+        found = score_table(job, Source(path="table.parquet"))
         counted = sum(pd.isna(label) or label == "" for label in found.labels.tolist())
         yield {
             "table": dataset.name,

@@ -9,7 +9,6 @@ from tempfile import gettempdir
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
-from pydantic import ValidationError
 from sluice_base.errors import CodedError
 from sluice_base.text import Text
 from sluice_ledger.interface import Ledger
@@ -43,20 +42,13 @@ from sluice_components.table.spool import open_spool
 __all__ = ["BacktestJob", "score_project", "score_recorded", "score_table"]
 
 
-def score_table(job: BacktestJob, source: str | Source, query: str | None = None) -> ScoredRows:
-    """Score any source that a batch can read. A `Source` can also have format options.
+def score_table(job: BacktestJob, source: Source) -> ScoredRows:
+    """Score any source that a batch can read.
 
     Raises:
         DataError: The source cannot be read, or lacks the labels or an input.
         PackageError: Stable or the candidate cannot run here.
     """
-    if isinstance(source, str):
-        keys = {"path": source.removeprefix("sqlite:///")} | ({"query": query} if query else {})
-        try:
-            source = Source.model_validate(keys)
-        except ValidationError as error:
-            reason = error.errors()[0]["msg"].removeprefix("Value error, ")
-            raise SourceError(f"invalid source: {reason}", code="InvalidSource") from None
     with _open_backtest(job, source) as backtest:
         return backtest.score_source()
 

@@ -113,8 +113,7 @@ def _sum_live_pairs(test: GateHypotheses, past: FloatArray, live: Evidence) -> F
 
 def _sum_cohorts(evidence: Evidence) -> FloatArray:
     cohorts = evidence.paired.tally.cohorts if evidence.paired else {}
-    total: FloatArray = table.to_matrix(cohorts, table.MAX_COHORTS).sum(axis=0)
-    return total
+    return table.sum_cohorts(cohorts)
 
 
 def _measure_distance(test: GateHypotheses, total: FloatArray) -> float:

@@ -105,8 +105,7 @@ def _sum_pairs(gate: Gate, status: Status, window: Window) -> FloatArray:
     paired = get_gate_state(gate, status).evidence.paired
     tally = paired.tally if paired else Tally()
     tally = table.add_tallies(tally, window.tally) if window.tally else tally
-    total: FloatArray = table.to_matrix(tally.cohorts, table.MAX_COHORTS).sum(axis=0)
-    return total
+    return table.sum_cohorts(tally.cohorts)
 
 
 def _await_too(step: Step, gate: str, copy: str) -> Step:

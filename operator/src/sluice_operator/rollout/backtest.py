@@ -51,7 +51,8 @@ def list_backtest_gates(spec: Spec) -> tuple[Gate, ...]:
 
 def find_required_gates(spec: Spec) -> tuple[Gate, ...]:
     """Return the gates that must be Safe for a Safe backtest."""
-    gates = [gate for gate in find_enforced_gates(spec) if gate in list_backtest_gates(spec)]
+    names = {gate.name for gate in list_backtest_gates(spec)}
+    gates = [gate for gate in find_enforced_gates(spec) if gate.name in names]
     awaited = tuple(gate for gate in gates if needs_proof(spec, gate))
     return awaited or tuple(gate for gate in gates if gate.on_harm is not OnHarm.PAUSE)
 

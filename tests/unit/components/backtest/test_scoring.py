@@ -13,6 +13,7 @@ from sluice_components.errors import ComponentError
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column
+from sluice_components.project.source import Source
 from sluice_components.project.validation import check_reserve
 from sluice_components.reviewed_rows import build_row_key
 from sluice_components.training_rows import find_project
@@ -91,7 +92,7 @@ def test_new_rows_get_the_models_own_predictions(plain):
 )
 def test_overlap_is_found_in_a_reordered_and_reformatted_table(plain, tmp_path, name, save):
     save(ROWS.iloc[::-1, ::-1], tmp_path / name)
-    found = score_table(build_job(plain), str(tmp_path / name), None)
+    found = score_table(build_job(plain), Source(path=str(tmp_path / name)))
     assert count_sound(found) == 400
     assert list(found.stable.hashes[::-1]) == list(score(plain, NEW).stable.hashes)
 

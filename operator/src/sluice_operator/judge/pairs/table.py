@@ -59,9 +59,15 @@ def to_matrix(cohorts: Cohorts, count: int, width: int = WIDTH) -> FloatArray:
     return matrix
 
 
+def sum_cohorts(cohorts: Cohorts) -> FloatArray:
+    """Return each column's sum over all cohorts."""
+    total: FloatArray = to_matrix(cohorts, MAX_COHORTS).sum(axis=0)
+    return total
+
+
 def count_missed_by_stable(tally: Tally) -> int:
     """Return the number of labels of an Accuracy gate if stable missed all of them, or else 0."""
-    count, missed = to_matrix(tally.cohorts, MAX_COHORTS).sum(axis=0)[LOSSES][:2].tolist()
+    count, missed = sum_cohorts(tally.cohorts)[LOSSES][:2].tolist()
     return round(count) if missed == count else 0
 
 
