@@ -137,9 +137,137 @@ spec:
               model:
                 description: The model to serve.
                 type: object
-                required:
-                - uri
                 properties:
+                  version:
+                    description: Your name for the version of a model that has no `uri`. Change it whenever
+                      the model does.
+                    type: string
+                    maxLength: 63
+                    pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                  url:
+                    description: Base URL of a running server, such as `http://fraud-v2.shop:8080`, without
+                      credentials.
+                    type: string
+                    maxLength: 512
+                    pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                  image:
+                    description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend runs
+                      it.
+                    type: string
+                    maxLength: 512
+                    pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                  port:
+                    description: The HTTP port of `image`.
+                    type: integer
+                    maximum: 65535
+                    minimum: 1
+                  request:
+                    description: The server's requests for predictions.
+                    type: object
+                    properties:
+                      path:
+                        description: Path that callers use for predictions. Only these requests are split,
+                          mirrored and judged.
+                        type: string
+                        default: /predict
+                        maxLength: 256
+                        pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                      serverPath:
+                        description: Path to which they are forwarded, if it differs, as with a path for
+                          each version.
+                        type: string
+                        maxLength: 256
+                        pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                      otherPaths:
+                        description: Prefixes of other paths on which callers may use any method, instead
+                          of only reading. The stable revision serves all other paths.
+                        type: array
+                        default: []
+                        items:
+                          type: string
+                          maxLength: 256
+                          pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                        maxItems: 16
+                      example:
+                        description: JSON body of a test request, which a revision must answer before
+                          it gets traffic.
+                        type: string
+                        maxLength: 8192
+                        minLength: 1
+                      rows:
+                        description: JMESPath expression for the input rows of a request. With it, the
+                          number of predictions is checked. `sample` requires it.
+                        type: string
+                        maxLength: 512
+                        minLength: 1
+                  response:
+                    description: The predictions in the server's responses.
+                    type: object
+                    properties:
+                      prediction:
+                        description: JMESPath expression for a prediction, or a list with one for each
+                          row. If unset, the class is derived from `score`.
+                        type: string
+                        maxLength: 512
+                        minLength: 1
+                      score:
+                        description: JMESPath expression for each row's probability of `positive`, or
+                          its probabilities in the order of `classes`.
+                        type: string
+                        maxLength: 512
+                        minLength: 1
+                      confidence:
+                        description: JMESPath expression for each row's probability of the predicted class,
+                          instead of `score`.
+                        type: string
+                        maxLength: 512
+                        minLength: 1
+                      classes:
+                        description: The classes, as quoted strings. Without them, the model is a regression.
+                        type: array
+                        default: []
+                        items:
+                          type: string
+                          maxLength: 128
+                          minLength: 1
+                        maxItems: 1000
+                      positive:
+                        description: 'The class of interest, if there are two. Default: the second.'
+                        type: string
+                        maxLength: 128
+                        minLength: 1
+                      threshold:
+                        description: 'Without `prediction`, the score from which `positive` is predicted.
+                          Default: 0.5.'
+                        type: string
+                        maxLength: 12
+                        pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                  objective:
+                    description: 'What the server''s model is for. Default: as in `sample`, or else `classify`
+                      or `amount`.'
+                    type: object
+                    required:
+                    - goal
+                    properties:
+                      goal:
+                        description: Finding a rare class, classifying, scoring, or estimating amounts.
+                        type: string
+                        enum:
+                        - detect
+                        - classify
+                        - score
+                        - amount
+                      errorCap:
+                        description: For amounts, about the 99th percentile of the absolute errors.
+                        type: string
+                        maxLength: 17
+                        pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                  sample:
+                    description: URI of the profile that `sluice rollout init --sample` creates. It adds
+                      segments, drift detection and checks of the inputs.
+                    type: string
+                    maxLength: 2048
+                    minLength: 1
                   uri:
                     description: 'URI of the model package: `models:/NAME/VERSION`, `file:///folder` or
                       `s3://bucket/path`. With `models:/NAME@ALIAS`, a rollout starts whenever the alias
@@ -178,10 +306,14 @@ spec:
                     maximum: 100
                     minimum: 1
                   secretName:
-                    description: Secret in the same namespace with the credentials for `uri`.
+                    description: Secret in the same namespace with the credentials for `uri` or `url`.
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                  allowMirroring:
+                    description: '`true` confirms that `url` or `image` may get copies of requests, which
+                      repeat their side effects and their cost.'
+                    type: boolean
                   setChampion:
                     description: '`false` stops this deployment from moving the `champion` alias, for
                       example in staging.'
@@ -2032,8 +2164,8 @@ spec:
                 == oldSelf.model.digest)
               message: 'model: the model cannot be changed with Ambassador, which would give an untested
                 candidate half of the traffic; set backend.ingress: Istio'
-            - rule: '!has(self.retraining) || (self.model.uri.matches(''^models:/[^/@]+@[^/@]+$'') &&
-                !self.model.uri.endsWith(''@champion''))'
+            - rule: '!has(self.retraining) || (has(self.model.uri) && self.model.uri.matches(''^models:/[^/@]+@[^/@]+$'')
+                && !self.model.uri.endsWith(''@champion''))'
               message: 'retraining: model.uri must be a registry alias that retraining can move, other
                 than champion, which marks the promoted version; use models:/NAME@challenger'
             - rule: self.backend.type in ['SeldonV2', 'Kubernetes'] || !(has(self.outputs) || has(self.fallback))
@@ -2119,6 +2251,138 @@ spec:
                       type: string
                       maxLength: 128
                     maxItems: 16
+                  server:
+                    description: The settings of a model that runs in a server of its own.
+                    type: object
+                    properties:
+                      version:
+                        description: Your name for the version of a model that has no `uri`. Change it
+                          whenever the model does.
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                      url:
+                        description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                          without credentials.
+                        type: string
+                        maxLength: 512
+                        pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                      image:
+                        description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend
+                          runs it.
+                        type: string
+                        maxLength: 512
+                        pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                      port:
+                        description: The HTTP port of `image`.
+                        type: integer
+                        maximum: 65535
+                        minimum: 1
+                      request:
+                        description: The server's requests for predictions.
+                        type: object
+                        properties:
+                          path:
+                            description: Path that callers use for predictions. Only these requests are
+                              split, mirrored and judged.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          serverPath:
+                            description: Path to which they are forwarded, if it differs, as with a path
+                              for each version.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          otherPaths:
+                            description: Prefixes of other paths on which callers may use any method,
+                              instead of only reading. The stable revision serves all other paths.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 256
+                              pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                            maxItems: 16
+                          example:
+                            description: JSON body of a test request, which a revision must answer before
+                              it gets traffic.
+                            type: string
+                            maxLength: 8192
+                            minLength: 1
+                          rows:
+                            description: JMESPath expression for the input rows of a request. With it,
+                              the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                      response:
+                        description: The predictions in the server's responses.
+                        type: object
+                        properties:
+                          prediction:
+                            description: JMESPath expression for a prediction, or a list with one for
+                              each row. If unset, the class is derived from `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          score:
+                            description: JMESPath expression for each row's probability of `positive`,
+                              or its probabilities in the order of `classes`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          confidence:
+                            description: JMESPath expression for each row's probability of the predicted
+                              class, instead of `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          classes:
+                            description: The classes, as quoted strings. Without them, the model is a
+                              regression.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 128
+                              minLength: 1
+                            maxItems: 1000
+                          positive:
+                            description: 'The class of interest, if there are two. Default: the second.'
+                            type: string
+                            maxLength: 128
+                            minLength: 1
+                          threshold:
+                            description: 'Without `prediction`, the score from which `positive` is predicted.
+                              Default: 0.5.'
+                            type: string
+                            maxLength: 12
+                            pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      objective:
+                        description: 'What the server''s model is for. Default: as in `sample`, or else
+                          `classify` or `amount`.'
+                        type: object
+                        required: &id003
+                        - goal
+                        properties:
+                          goal:
+                            description: Finding a rare class, classifying, scoring, or estimating amounts.
+                            type: string
+                            enum: &id004
+                            - detect
+                            - classify
+                            - score
+                            - amount
+                          errorCap:
+                            description: For amounts, about the 99th percentile of the absolute errors.
+                            type: string
+                            maxLength: 17
+                            pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                      sample:
+                        description: URI of the profile that `sluice rollout init --sample` creates. It
+                          adds segments, drift detection and checks of the inputs.
+                        type: string
+                        maxLength: 2048
+                        minLength: 1
               candidate:
                 description: The revision being rolled out.
                 type: object
@@ -2147,6 +2411,133 @@ spec:
                       type: string
                       maxLength: 128
                     maxItems: 16
+                  server:
+                    description: The settings of a model that runs in a server of its own.
+                    type: object
+                    properties:
+                      version:
+                        description: Your name for the version of a model that has no `uri`. Change it
+                          whenever the model does.
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                      url:
+                        description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                          without credentials.
+                        type: string
+                        maxLength: 512
+                        pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                      image:
+                        description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend
+                          runs it.
+                        type: string
+                        maxLength: 512
+                        pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                      port:
+                        description: The HTTP port of `image`.
+                        type: integer
+                        maximum: 65535
+                        minimum: 1
+                      request:
+                        description: The server's requests for predictions.
+                        type: object
+                        properties:
+                          path:
+                            description: Path that callers use for predictions. Only these requests are
+                              split, mirrored and judged.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          serverPath:
+                            description: Path to which they are forwarded, if it differs, as with a path
+                              for each version.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          otherPaths:
+                            description: Prefixes of other paths on which callers may use any method,
+                              instead of only reading. The stable revision serves all other paths.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 256
+                              pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                            maxItems: 16
+                          example:
+                            description: JSON body of a test request, which a revision must answer before
+                              it gets traffic.
+                            type: string
+                            maxLength: 8192
+                            minLength: 1
+                          rows:
+                            description: JMESPath expression for the input rows of a request. With it,
+                              the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                      response:
+                        description: The predictions in the server's responses.
+                        type: object
+                        properties:
+                          prediction:
+                            description: JMESPath expression for a prediction, or a list with one for
+                              each row. If unset, the class is derived from `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          score:
+                            description: JMESPath expression for each row's probability of `positive`,
+                              or its probabilities in the order of `classes`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          confidence:
+                            description: JMESPath expression for each row's probability of the predicted
+                              class, instead of `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          classes:
+                            description: The classes, as quoted strings. Without them, the model is a
+                              regression.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 128
+                              minLength: 1
+                            maxItems: 1000
+                          positive:
+                            description: 'The class of interest, if there are two. Default: the second.'
+                            type: string
+                            maxLength: 128
+                            minLength: 1
+                          threshold:
+                            description: 'Without `prediction`, the score from which `positive` is predicted.
+                              Default: 0.5.'
+                            type: string
+                            maxLength: 12
+                            pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      objective:
+                        description: 'What the server''s model is for. Default: as in `sample`, or else
+                          `classify` or `amount`.'
+                        type: object
+                        required: *id003
+                        properties:
+                          goal:
+                            description: Finding a rare class, classifying, scoring, or estimating amounts.
+                            type: string
+                            enum: *id004
+                          errorCap:
+                            description: For amounts, about the 99th percentile of the absolute errors.
+                            type: string
+                            maxLength: 17
+                            pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                      sample:
+                        description: URI of the profile that `sluice rollout init --sample` creates. It
+                          adds segments, drift detection and checks of the inputs.
+                        type: string
+                        maxLength: 2048
+                        minLength: 1
               previous:
                 description: The stable revision before the last promotion, kept loaded until the bake
                   ends.
@@ -2176,6 +2567,133 @@ spec:
                       type: string
                       maxLength: 128
                     maxItems: 16
+                  server:
+                    description: The settings of a model that runs in a server of its own.
+                    type: object
+                    properties:
+                      version:
+                        description: Your name for the version of a model that has no `uri`. Change it
+                          whenever the model does.
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                      url:
+                        description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                          without credentials.
+                        type: string
+                        maxLength: 512
+                        pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                      image:
+                        description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend
+                          runs it.
+                        type: string
+                        maxLength: 512
+                        pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                      port:
+                        description: The HTTP port of `image`.
+                        type: integer
+                        maximum: 65535
+                        minimum: 1
+                      request:
+                        description: The server's requests for predictions.
+                        type: object
+                        properties:
+                          path:
+                            description: Path that callers use for predictions. Only these requests are
+                              split, mirrored and judged.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          serverPath:
+                            description: Path to which they are forwarded, if it differs, as with a path
+                              for each version.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          otherPaths:
+                            description: Prefixes of other paths on which callers may use any method,
+                              instead of only reading. The stable revision serves all other paths.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 256
+                              pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                            maxItems: 16
+                          example:
+                            description: JSON body of a test request, which a revision must answer before
+                              it gets traffic.
+                            type: string
+                            maxLength: 8192
+                            minLength: 1
+                          rows:
+                            description: JMESPath expression for the input rows of a request. With it,
+                              the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                      response:
+                        description: The predictions in the server's responses.
+                        type: object
+                        properties:
+                          prediction:
+                            description: JMESPath expression for a prediction, or a list with one for
+                              each row. If unset, the class is derived from `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          score:
+                            description: JMESPath expression for each row's probability of `positive`,
+                              or its probabilities in the order of `classes`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          confidence:
+                            description: JMESPath expression for each row's probability of the predicted
+                              class, instead of `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          classes:
+                            description: The classes, as quoted strings. Without them, the model is a
+                              regression.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 128
+                              minLength: 1
+                            maxItems: 1000
+                          positive:
+                            description: 'The class of interest, if there are two. Default: the second.'
+                            type: string
+                            maxLength: 128
+                            minLength: 1
+                          threshold:
+                            description: 'Without `prediction`, the score from which `positive` is predicted.
+                              Default: 0.5.'
+                            type: string
+                            maxLength: 12
+                            pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      objective:
+                        description: 'What the server''s model is for. Default: as in `sample`, or else
+                          `classify` or `amount`.'
+                        type: object
+                        required: *id003
+                        properties:
+                          goal:
+                            description: Finding a rare class, classifying, scoring, or estimating amounts.
+                            type: string
+                            enum: *id004
+                          errorCap:
+                            description: For amounts, about the 99th percentile of the absolute errors.
+                            type: string
+                            maxLength: 17
+                            pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                      sample:
+                        description: URI of the profile that `sluice rollout init --sample` creates. It
+                          adds segments, drift detection and checks of the inputs.
+                        type: string
+                        maxLength: 2048
+                        minLength: 1
               standby:
                 description: A former stable revision, kept loaded for `spec.fallback`.
                 type: object
@@ -2204,6 +2722,133 @@ spec:
                       type: string
                       maxLength: 128
                     maxItems: 16
+                  server:
+                    description: The settings of a model that runs in a server of its own.
+                    type: object
+                    properties:
+                      version:
+                        description: Your name for the version of a model that has no `uri`. Change it
+                          whenever the model does.
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                      url:
+                        description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                          without credentials.
+                        type: string
+                        maxLength: 512
+                        pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                      image:
+                        description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend
+                          runs it.
+                        type: string
+                        maxLength: 512
+                        pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                      port:
+                        description: The HTTP port of `image`.
+                        type: integer
+                        maximum: 65535
+                        minimum: 1
+                      request:
+                        description: The server's requests for predictions.
+                        type: object
+                        properties:
+                          path:
+                            description: Path that callers use for predictions. Only these requests are
+                              split, mirrored and judged.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          serverPath:
+                            description: Path to which they are forwarded, if it differs, as with a path
+                              for each version.
+                            type: string
+                            maxLength: 256
+                            pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          otherPaths:
+                            description: Prefixes of other paths on which callers may use any method,
+                              instead of only reading. The stable revision serves all other paths.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 256
+                              pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                            maxItems: 16
+                          example:
+                            description: JSON body of a test request, which a revision must answer before
+                              it gets traffic.
+                            type: string
+                            maxLength: 8192
+                            minLength: 1
+                          rows:
+                            description: JMESPath expression for the input rows of a request. With it,
+                              the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                      response:
+                        description: The predictions in the server's responses.
+                        type: object
+                        properties:
+                          prediction:
+                            description: JMESPath expression for a prediction, or a list with one for
+                              each row. If unset, the class is derived from `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          score:
+                            description: JMESPath expression for each row's probability of `positive`,
+                              or its probabilities in the order of `classes`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          confidence:
+                            description: JMESPath expression for each row's probability of the predicted
+                              class, instead of `score`.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          classes:
+                            description: The classes, as quoted strings. Without them, the model is a
+                              regression.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 128
+                              minLength: 1
+                            maxItems: 1000
+                          positive:
+                            description: 'The class of interest, if there are two. Default: the second.'
+                            type: string
+                            maxLength: 128
+                            minLength: 1
+                          threshold:
+                            description: 'Without `prediction`, the score from which `positive` is predicted.
+                              Default: 0.5.'
+                            type: string
+                            maxLength: 12
+                            pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      objective:
+                        description: 'What the server''s model is for. Default: as in `sample`, or else
+                          `classify` or `amount`.'
+                        type: object
+                        required: *id003
+                        properties:
+                          goal:
+                            description: Finding a rare class, classifying, scoring, or estimating amounts.
+                            type: string
+                            enum: *id004
+                          errorCap:
+                            description: For amounts, about the 99th percentile of the absolute errors.
+                            type: string
+                            maxLength: 17
+                            pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                      sample:
+                        description: URI of the profile that `sluice rollout init --sample` creates. It
+                          adds segments, drift detection and checks of the inputs.
+                        type: string
+                        maxLength: 2048
+                        minLength: 1
               attempt:
                 description: Number of the current attempt. Its RolloutRun records every decision.
                 type: integer
@@ -2299,10 +2944,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id003
+                  required: &id005
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id003
+                x-kubernetes-list-map-keys: *id005
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -2703,10 +3348,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id004
+                  required: &id006
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id004
+                x-kubernetes-list-map-keys: *id006
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -2794,6 +3439,136 @@ spec:
                             type: string
                             maxLength: 128
                           maxItems: 16
+                        server:
+                          description: The settings of a model that runs in a server of its own.
+                          type: object
+                          properties:
+                            version:
+                              description: Your name for the version of a model that has no `uri`. Change
+                                it whenever the model does.
+                              type: string
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                            url:
+                              description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                                without credentials.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                            image:
+                              description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes
+                                backend runs it.
+                              type: string
+                              maxLength: 512
+                              pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                            port:
+                              description: The HTTP port of `image`.
+                              type: integer
+                              maximum: 65535
+                              minimum: 1
+                            request:
+                              description: The server's requests for predictions.
+                              type: object
+                              properties:
+                                path:
+                                  description: Path that callers use for predictions. Only these requests
+                                    are split, mirrored and judged.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                serverPath:
+                                  description: Path to which they are forwarded, if it differs, as with
+                                    a path for each version.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                otherPaths:
+                                  description: Prefixes of other paths on which callers may use any method,
+                                    instead of only reading. The stable revision serves all other paths.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 256
+                                    pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  maxItems: 16
+                                example:
+                                  description: JSON body of a test request, which a revision must answer
+                                    before it gets traffic.
+                                  type: string
+                                  maxLength: 8192
+                                  minLength: 1
+                                rows:
+                                  description: JMESPath expression for the input rows of a request. With
+                                    it, the number of predictions is checked. `sample` requires it.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                            response:
+                              description: The predictions in the server's responses.
+                              type: object
+                              properties:
+                                prediction:
+                                  description: JMESPath expression for a prediction, or a list with one
+                                    for each row. If unset, the class is derived from `score`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                score:
+                                  description: JMESPath expression for each row's probability of `positive`,
+                                    or its probabilities in the order of `classes`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                confidence:
+                                  description: JMESPath expression for each row's probability of the predicted
+                                    class, instead of `score`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                classes:
+                                  description: The classes, as quoted strings. Without them, the model
+                                    is a regression.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 128
+                                    minLength: 1
+                                  maxItems: 1000
+                                positive:
+                                  description: 'The class of interest, if there are two. Default: the
+                                    second.'
+                                  type: string
+                                  maxLength: 128
+                                  minLength: 1
+                                threshold:
+                                  description: 'Without `prediction`, the score from which `positive`
+                                    is predicted. Default: 0.5.'
+                                  type: string
+                                  maxLength: 12
+                                  pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                            objective:
+                              description: 'What the server''s model is for. Default: as in `sample`,
+                                or else `classify` or `amount`.'
+                              type: object
+                              required: *id003
+                              properties:
+                                goal:
+                                  description: Finding a rare class, classifying, scoring, or estimating
+                                    amounts.
+                                  type: string
+                                  enum: *id004
+                                errorCap:
+                                  description: For amounts, about the 99th percentile of the absolute
+                                    errors.
+                                  type: string
+                                  maxLength: 17
+                                  pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                            sample:
+                              description: URI of the profile that `sluice rollout init --sample` creates.
+                                It adds segments, drift detection and checks of the inputs.
+                              type: string
+                              maxLength: 2048
+                              minLength: 1
                     outcome:
                       description: Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn.
                       type: string
@@ -2862,6 +3637,136 @@ spec:
                             type: string
                             maxLength: 128
                           maxItems: 16
+                        server:
+                          description: The settings of a model that runs in a server of its own.
+                          type: object
+                          properties:
+                            version:
+                              description: Your name for the version of a model that has no `uri`. Change
+                                it whenever the model does.
+                              type: string
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                            url:
+                              description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                                without credentials.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                            image:
+                              description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes
+                                backend runs it.
+                              type: string
+                              maxLength: 512
+                              pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                            port:
+                              description: The HTTP port of `image`.
+                              type: integer
+                              maximum: 65535
+                              minimum: 1
+                            request:
+                              description: The server's requests for predictions.
+                              type: object
+                              properties:
+                                path:
+                                  description: Path that callers use for predictions. Only these requests
+                                    are split, mirrored and judged.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                serverPath:
+                                  description: Path to which they are forwarded, if it differs, as with
+                                    a path for each version.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                otherPaths:
+                                  description: Prefixes of other paths on which callers may use any method,
+                                    instead of only reading. The stable revision serves all other paths.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 256
+                                    pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  maxItems: 16
+                                example:
+                                  description: JSON body of a test request, which a revision must answer
+                                    before it gets traffic.
+                                  type: string
+                                  maxLength: 8192
+                                  minLength: 1
+                                rows:
+                                  description: JMESPath expression for the input rows of a request. With
+                                    it, the number of predictions is checked. `sample` requires it.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                            response:
+                              description: The predictions in the server's responses.
+                              type: object
+                              properties:
+                                prediction:
+                                  description: JMESPath expression for a prediction, or a list with one
+                                    for each row. If unset, the class is derived from `score`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                score:
+                                  description: JMESPath expression for each row's probability of `positive`,
+                                    or its probabilities in the order of `classes`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                confidence:
+                                  description: JMESPath expression for each row's probability of the predicted
+                                    class, instead of `score`.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                classes:
+                                  description: The classes, as quoted strings. Without them, the model
+                                    is a regression.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 128
+                                    minLength: 1
+                                  maxItems: 1000
+                                positive:
+                                  description: 'The class of interest, if there are two. Default: the
+                                    second.'
+                                  type: string
+                                  maxLength: 128
+                                  minLength: 1
+                                threshold:
+                                  description: 'Without `prediction`, the score from which `positive`
+                                    is predicted. Default: 0.5.'
+                                  type: string
+                                  maxLength: 12
+                                  pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                            objective:
+                              description: 'What the server''s model is for. Default: as in `sample`,
+                                or else `classify` or `amount`.'
+                              type: object
+                              required: *id003
+                              properties:
+                                goal:
+                                  description: Finding a rare class, classifying, scoring, or estimating
+                                    amounts.
+                                  type: string
+                                  enum: *id004
+                                errorCap:
+                                  description: For amounts, about the 99th percentile of the absolute
+                                    errors.
+                                  type: string
+                                  maxLength: 17
+                                  pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                            sample:
+                              description: URI of the profile that `sluice rollout init --sample` creates.
+                                It adds segments, drift detection and checks of the inputs.
+                              type: string
+                              maxLength: 2048
+                              minLength: 1
                 maxItems: 50
               registry:
                 description: 'Registry models: the alias''s version, and which outcomes were written back.'
@@ -3250,6 +4155,138 @@ spec:
                               type: string
                               maxLength: 128
                             maxItems: 16
+                          server:
+                            description: The settings of a model that runs in a server of its own.
+                            type: object
+                            properties:
+                              version:
+                                description: Your name for the version of a model that has no `uri`. Change
+                                  it whenever the model does.
+                                type: string
+                                maxLength: 63
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                              url:
+                                description: Base URL of a running server, such as `http://fraud-v2.shop:8080`,
+                                  without credentials.
+                                type: string
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                              image:
+                                description: Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes
+                                  backend runs it.
+                                type: string
+                                maxLength: 512
+                                pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                              port:
+                                description: The HTTP port of `image`.
+                                type: integer
+                                maximum: 65535
+                                minimum: 1
+                              request:
+                                description: The server's requests for predictions.
+                                type: object
+                                properties:
+                                  path:
+                                    description: Path that callers use for predictions. Only these requests
+                                      are split, mirrored and judged.
+                                    type: string
+                                    maxLength: 256
+                                    pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  serverPath:
+                                    description: Path to which they are forwarded, if it differs, as with
+                                      a path for each version.
+                                    type: string
+                                    maxLength: 256
+                                    pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  otherPaths:
+                                    description: Prefixes of other paths on which callers may use any
+                                      method, instead of only reading. The stable revision serves all
+                                      other paths.
+                                    type: array
+                                    items:
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                    maxItems: 16
+                                  example:
+                                    description: JSON body of a test request, which a revision must answer
+                                      before it gets traffic.
+                                    type: string
+                                    maxLength: 8192
+                                    minLength: 1
+                                  rows:
+                                    description: JMESPath expression for the input rows of a request.
+                                      With it, the number of predictions is checked. `sample` requires
+                                      it.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                              response:
+                                description: The predictions in the server's responses.
+                                type: object
+                                properties:
+                                  prediction:
+                                    description: JMESPath expression for a prediction, or a list with
+                                      one for each row. If unset, the class is derived from `score`.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  score:
+                                    description: JMESPath expression for each row's probability of `positive`,
+                                      or its probabilities in the order of `classes`.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  confidence:
+                                    description: JMESPath expression for each row's probability of the
+                                      predicted class, instead of `score`.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  classes:
+                                    description: The classes, as quoted strings. Without them, the model
+                                      is a regression.
+                                    type: array
+                                    items:
+                                      type: string
+                                      maxLength: 128
+                                      minLength: 1
+                                    maxItems: 1000
+                                  positive:
+                                    description: 'The class of interest, if there are two. Default: the
+                                      second.'
+                                    type: string
+                                    maxLength: 128
+                                    minLength: 1
+                                  threshold:
+                                    description: 'Without `prediction`, the score from which `positive`
+                                      is predicted. Default: 0.5.'
+                                    type: string
+                                    maxLength: 12
+                                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                              objective:
+                                description: 'What the server''s model is for. Default: as in `sample`,
+                                  or else `classify` or `amount`.'
+                                type: object
+                                required: *id003
+                                properties:
+                                  goal:
+                                    description: Finding a rare class, classifying, scoring, or estimating
+                                      amounts.
+                                    type: string
+                                    enum: *id004
+                                  errorCap:
+                                    description: For amounts, about the 99th percentile of the absolute
+                                      errors.
+                                    type: string
+                                    maxLength: 17
+                                    pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                              sample:
+                                description: URI of the profile that `sluice rollout init --sample` creates.
+                                  It adds segments, drift detection and checks of the inputs.
+                                type: string
+                                maxLength: 2048
+                                minLength: 1
                       since:
                         description: When the wait began.
                         type: string
@@ -3742,10 +4779,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id005
+                  required: &id007
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id005
+                x-kubernetes-list-map-keys: *id007
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

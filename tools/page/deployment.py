@@ -17,6 +17,7 @@ from sluice_core.api import (
     outputs,
     retraining,
     rolloutaction,
+    server,
     trainingrun,
     v1alpha1,
 )
@@ -158,6 +159,7 @@ def _values(name: str) -> Iterator[str]:
         governance,
         approval,
         attestation,
+        server,
     )
     members: type[StrEnum] = next(getattr(home, name) for home in homes if hasattr(home, name))
     for value, sentence in sentences_of(members).items():

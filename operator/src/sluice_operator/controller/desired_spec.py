@@ -18,6 +18,7 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.rollout.revision import use_revision
 from sluice_operator.rollout.status import Status
 
 _KINDS: Mapping[str, Kind] = {
@@ -82,12 +83,8 @@ def freeze_spec(spec: Spec, status: Status) -> Spec:
     Harm still causes a rollback. A first model is still adopted, because it has no baseline.
     """
     held = status.candidate or status.stable
-    model = spec.model
-    if held is not None:
-        model = model.model_copy(
-            update={"uri": held.uri, "digest": held.digest, "requirements": held.requirements}
-        )
-    return spec.model_copy(update={"suspend": True, "gate_templates": (), "model": model})
+    kept = use_revision(spec, held) if held else spec
+    return kept.model_copy(update={"suspend": True, "gate_templates": ()})
 
 
 def uses_templates(body: Object) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
+from sluice_core.api.server import Server
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import DEGRADED, Outcome, Phase
@@ -251,6 +252,7 @@ def _parse_revision(plain: Mapping[str, Any] | None) -> Revision | None:
         uri=plain["uri"],
         digest=plain.get("digest", ""),
         requirements=tuple(plain.get("requirements", ())),
+        server=Server.model_validate(plain["server"]) if "server" in plain else None,
     )
 
 

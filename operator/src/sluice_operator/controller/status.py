@@ -314,6 +314,8 @@ def _revision(revision: Revision) -> Plain:
         plain["digest"] = revision.digest
     if revision.requirements:
         plain["requirements"] = list(revision.requirements)
+    if revision.server:
+        plain["server"] = revision.server.to_dict()
     return plain
 
 

@@ -11,7 +11,7 @@ from sluice_core.types import Revision
 from sluice_operator.registry.alias_poller import Lookup
 from sluice_operator.registry.uri import parse_alias, to_seldon_uri
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.revision import build_revision, use_revision
 from sluice_operator.rollout.status import Status
 
 FOLLOWING = "FollowingAlias"
@@ -140,7 +140,7 @@ def _keep_model(spec: Spec, status: Status) -> Spec | None:
         held = next((one for one in _list_revisions(status) if one.name in status.rejected), held)
     if held is None:
         return None
-    return _replace_model(spec, uri=held.uri, digest=held.digest, requirements=held.requirements)
+    return use_revision(spec, held)
 
 
 def _list_revisions(status: Status) -> Iterator[Revision]:

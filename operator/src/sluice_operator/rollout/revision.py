@@ -1,7 +1,9 @@
 """Revision names, which change if and only if the model changes."""
 
 import hashlib
+import json
 
+from sluice_core.api.server import Server
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Revision
 
@@ -10,13 +12,25 @@ def build_revision(deployment: str, spec: Spec) -> Revision:
     """Return the revision that the spec describes."""
     model = spec.model
     identity = "\n".join((model.uri, model.digest, *model.requirements))
+    if (server := model.server) and server.is_relayed:  # logs name only their version
+        identity += json.dumps(
+            server.model_dump(mode="json", exclude_defaults=True), sort_keys=True
+        )
     short = hashlib.sha256(identity.encode()).hexdigest()[:8]
     return Revision(
         name=f"{deployment}-{short}",
         uri=model.uri,
         digest=model.digest,
         requirements=model.requirements,
+        server=server,
     )
+
+
+def use_revision(spec: Spec, revision: Revision) -> Spec:
+    """Return the spec with the model of a revision."""
+    fields = {"uri": revision.uri, "digest": revision.digest, "requirements": revision.requirements}
+    model = spec.model.model_copy(update=fields | dict(revision.server or Server()))
+    return spec.model_copy(update={"model": model})
 
 
 def run_name(deployment: str, attempt: int) -> str:

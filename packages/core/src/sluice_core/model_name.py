@@ -4,6 +4,7 @@ import re
 
 from sluice_base.masking import hide_passwords
 
+from sluice_core.api.server import SERVER_PREFIX, is_server_uri
 from sluice_core.text import to_one_line
 from sluice_core.types import REGISTRY_PREFIX
 
@@ -16,6 +17,8 @@ _LONG_ID = re.compile(r"(?<![0-9a-f])([0-9a-f]{8})[0-9a-f]{24,}")
 def format_model(uri: str) -> str:
     """Return `NAME/VERSION` for a registry URI, and the identifying end of any other URI."""
     uri = to_one_line(hide_passwords(uri))
+    if is_server_uri(uri):
+        return _shorten(uri.removeprefix(SERVER_PREFIX))
     if uri.startswith(REGISTRY_PREFIX):
         return _shorten(uri.removeprefix(REGISTRY_PREFIX))
     scheme, separator, path = uri.partition("?")[0].rpartition("://")

@@ -10,6 +10,7 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
+from sluice_core.api.server import Server
 from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
 from sluice_core.tally import ModelObjective, ReviewQuery, Tally, TallyQuery, Unpaired
@@ -29,6 +30,10 @@ class Revision:
     digest: str = ""
     requirements: tuple[str, ...] = ()
     """Capabilities that its model server must offer."""
+    server: Annotated[Server | None, Field(exclude_if=operator.not_)] = field(
+        default=None, repr=False
+    )
+    """Set if the model runs in a server of its own, instead of being a package."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 from pydantic import AwareDatetime, BeforeValidator, Field
 
 from sluice_core.api.base import StatusModel
+from sluice_core.api.server import Server
 
 _TEXT, _LINE, _WORD = 4096, 512, 128
 
@@ -43,6 +44,8 @@ class RevisionStatus(StatusModel):
     """Required digest of the package."""
     requirements: tuple[Word, ...] = Field(default=(), max_length=16)
     """Capabilities that its model server must offer."""
+    server: Server | None = None
+    """The settings of a model that runs in a server of its own."""
 
 
 class StepStatus(StatusModel):

@@ -37,6 +37,7 @@ from sluice_core.api.outputs import Outputs
 from sluice_core.api.recording import Recording
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
+from sluice_core.api.server import Server, get_model_uri, is_server_uri
 from sluice_core.api.stream import Stream
 
 __all__ = [
@@ -153,10 +154,10 @@ class Backend(ApiModel):
     """SeldonV1: the ingress that splits the traffic."""
 
 
-class Model(ApiModel):
-    """The model to serve. Changing `uri`, `digest` or `requirements` starts a rollout."""
+class Model(Server):
+    """The model to serve: a package, or a server of your own. Changing it starts a rollout."""
 
-    uri: Uri
+    uri: Uri = Field(default_factory=get_model_uri, exclude_if=is_server_uri)
     """URI of the model package: `models:/NAME/VERSION`, `file:///folder` or `s3://bucket/path`.
     With `models:/NAME@ALIAS`, a rollout starts whenever the alias moves.
     """
@@ -173,9 +174,20 @@ class Model(ApiModel):
     replicas: Annotated[int, Field(ge=1, le=100)] | None = None
     """Replicas per revision. Default: 1, or the number that an autoscaler of the Models sets."""
     secret_name: SecretName | None = None
-    """Secret in the same namespace with the credentials for `uri`."""
+    """Secret in the same namespace with the credentials for `uri` or `url`."""
+    allow_mirroring: bool | None = Field(default=None, repr=False)
+    """`true` confirms that `url` or `image` may get copies of requests, which repeat their side
+    effects and their cost.
+    """
     set_champion: bool | None = Field(default=None, repr=False)
     """`false` stops this deployment from moving the `champion` alias, for example in staging."""
+
+    @property
+    def server(self) -> Server | None:
+        """The fields that identify a server, or None for a package."""
+        if self.version is None:
+            return None
+        return Server.model_construct(**{name: getattr(self, name) for name in Server.model_fields})
 
 
 class MirrorStep(ApiModel):

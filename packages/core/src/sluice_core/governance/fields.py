@@ -28,7 +28,9 @@ def _list_paths(section: str, names: str) -> list[str]:
 
 
 _PATHS = {
-    Influence.MODEL: _list_paths("model", "uri digest requirements"),
+    Influence.MODEL: _list_paths(
+        "model", "uri digest requirements version url image port request response objective sample"
+    ),
     Influence.RESPONSE: [
         *_list_paths("", "backend outputs fallback governance.featureSources"),
         *_list_paths("stream", "brokers secretName input output rejected log idField subjectField"),
@@ -48,7 +50,7 @@ _PATHS = {
     ],
     Influence.OPERATIONS: [
         *_list_paths("", "suspend progressDeadline revisionHistoryLimit notifications.receivers"),
-        *_list_paths("", "model.setChampion governance.owner stream.maxLag"),
+        *_list_paths("", "model.setChampion model.allowMirroring governance.owner stream.maxLag"),
         *_list_paths("monitor", "owner runbook falseAlarmsPerMonth minDrift minDecay kpis review"),
         *_list_paths("monitor", "ignoreColumns warmUp interval maxAge maxSilence"),
         *_list_paths("recording", "sampleRate maxSize retention"),

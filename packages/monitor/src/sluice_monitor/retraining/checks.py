@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from sluice_core.api.retraining import Retraining
+from sluice_core.api.server import get_model_uri
 from sluice_core.api.trainingrun import TrainingState
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object, name_of, namespace_of
@@ -63,7 +64,7 @@ class InputChecks:
             check = None
         if check is None:
             name = build_task_name(f"{name_of(deployment)}-check", f"{key} {occasion} {now}")
-            uri = deployment["spec"]["model"]["uri"]
+            uri = get_model_uri(deployment["spec"]["model"])
             task = Task(
                 request=Request(name=name, deployment=key, uri=uri, is_check=True),
                 retraining=retraining,

@@ -14,6 +14,7 @@ from typing import Final
 
 from sluice_core.api.incident import Incident, TimelineEntry
 from sluice_core.api.retraining import Retraining
+from sluice_core.api.server import get_model_uri
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import TrainingState
 from sluice_core.controller.metadata import generation, is_deleted
@@ -309,7 +310,7 @@ def _build_task(deployment: Object, retraining: Retraining, run: Run) -> Task:
     request = Request(
         name=_name_task(run),
         deployment=f"{namespace}/{name_of(deployment)}",
-        uri=deployment["spec"]["model"]["uri"],
+        uri=get_model_uri(deployment["spec"]["model"]),
         stable=run.status.stable,
         tags=tuple((key, value) for key, value in tags.items() if value),
     )

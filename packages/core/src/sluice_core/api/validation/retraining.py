@@ -42,7 +42,7 @@ RETRAINING = (
     Rule(
         name="retraining-needs-an-alias",
         at="spec",
-        cel=f"!has(self.retraining) || (self.model.uri.matches('{_ALIAS}')"
+        cel=f"!has(self.retraining) || (has(self.model.uri) && self.model.uri.matches('{_ALIAS}')"
         " && !self.model.uri.endsWith('@champion'))",
         message=_NEEDS_ALIAS,
         check=_check_alias,

@@ -6,6 +6,7 @@ from pathlib import Path
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
+from sluice_core.api.server import get_model_uri
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import parse_alias
@@ -29,7 +30,7 @@ def attach_to_deployments(
         if body is None or not is_governed(rollouts, body):
             continue
         stated = body["spec"]["model"]
-        model = Model(uri=stated["uri"], digest=stated.get("digest", ""))
+        model = Model(uri=get_model_uri(stated), digest=stated.get("digest", ""))
         found = fetch_attestations(target, model, workspace)
         submit(target, rollouts, model, found)
         if not model.digest and not parse_alias(model.uri) and not _is_return(body, model):

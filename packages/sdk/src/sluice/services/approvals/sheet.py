@@ -9,6 +9,7 @@ from typing import Final
 from sluice_core.api.approval import OVERRIDE_VERB, ApprovalDecision, ApprovalRole
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.governance import RiskClass
+from sluice_core.api.server import get_model_uri
 from sluice_core.errors import SpecError
 from sluice_core.governance import compute_policy_digest
 from sluice_core.governance.approvals import NO_REJECTION, REFUSALS
@@ -107,7 +108,7 @@ class Sheet:
         self.is_running = self._place.has_controller
         found = find_subject(self._place, body, stable=stable) if self.is_current else None
         self.is_assessed = found is not None
-        desired = find_desired(body) or Model(uri=body["spec"]["model"]["uri"])
+        desired = find_desired(body) or Model(uri=get_model_uri(body["spec"]["model"]))
         subject = found or Subject(
             model=serving if stable else desired, policy_digest=self._digest_policy(), conditions=()
         )

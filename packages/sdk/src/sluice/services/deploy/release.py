@@ -16,6 +16,7 @@ from sluice_components.register.stage import RegistryLocation, copy_version
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import Documents, parse_documents
+from sluice_core.api.server import get_model_uri
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.types import REGISTRY_PREFIX
@@ -290,7 +291,7 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
         kept = {key: metadata.get(key) for key in ("name", "labels", "annotations")}
         wanted = _parse(kept, spec)
         choose_installation(target).replace_spec(wanted, {"metadata": metadata, "spec": spec})
-        if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
+        if parse_alias(before := get_model_uri(body["spec"]["model"])) and model.uri != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
         _warn_about_kept_policy(name, wanted.deployments[0].spec, request)
 

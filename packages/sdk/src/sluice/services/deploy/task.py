@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice_base.masking import hide_passwords
+from sluice_core.api.server import get_model_uri
 from sluice_core.phase import Outcome
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.registry.uri import format_version, parse_alias
@@ -124,7 +125,7 @@ def _was_promoted(target: Target, deployed: DeployedModel, model: Model) -> bool
 def _require_alias(target: Target, workspace: Path, name: str, model: Model) -> None:
     """Fail if an alias moved on before the controller read it, so that no attempt will start."""
     body = open_rollouts(target).find(name)
-    alias, desired = body["spec"]["model"]["uri"], find_desired(body)
+    alias, desired = get_model_uri(body["spec"]["model"]), find_desired(body)
     if not parse_alias(alias) or (desired and desired.uri == model.uri):
         return
     from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import

@@ -9,6 +9,7 @@ from typing import Final
 from sluice_core.api.approval import ApprovalRole
 from sluice_core.api.incident import Incident, IncidentState
 from sluice_core.api.metric import GateRole
+from sluice_core.api.server import get_model_uri
 from sluice_core.api.status import StableState
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION
@@ -94,7 +95,7 @@ def name_revision(revision: Object | None) -> str:
 def name_desired(body: Object) -> str:
     """Return the name and version of the model that the spec selects."""
     return format_model(
-        model.uri if (model := find_desired(body)) else body["spec"]["model"]["uri"]
+        model.uri if (model := find_desired(body)) else get_model_uri(body["spec"]["model"])
     )
 
 

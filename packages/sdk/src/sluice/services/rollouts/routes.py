@@ -8,6 +8,7 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from sluice_core.api.metric import PAIRED_ONLY
+from sluice_core.api.server import get_model_uri
 from sluice_core.text import format_count
 from sluice_kube.resources import Object, name_of
 from sluice_operator.judge.backtest import MAX_SUBMISSIONS
@@ -127,7 +128,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
     waiting = [one for one in status.get("gates", ()) if "wait" in one]
     codes = {one["wait"].get("code") for one in waiting}
     if "NoRequests" in codes:
-        route = build_batch_route(name_of(body), spec["model"]["uri"])
+        route = build_batch_route(name_of(body), get_model_uri(spec["model"]))
         restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
         return [route._replace(text=route.text + restart)]
     has_inputs = spec.get("recording") is not None

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from sluice_core.api.server import get_model_uri
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, Outcome, Phase
@@ -133,7 +134,7 @@ def _find_rejection(body: Object) -> Object:
     """Return the last attempt of the desired model, which was rolled back. It may be unknown."""
     status = body["status"]
     version = (status.get("registry") or {}).get("version") or {}
-    uris = {body["spec"]["model"]["uri"], version.get("uri")}
+    uris = {get_model_uri(body["spec"]["model"]), version.get("uri")}
     own = (one for one in reversed(status.get("history", ())) if one["revision"]["uri"] in uris)
     return next((one for one in own if one["revision"]["name"] in status.get("rejected", ())), {})
 

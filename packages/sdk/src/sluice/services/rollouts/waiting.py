@@ -7,6 +7,7 @@ from typing import Any, Final, NoReturn
 
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
+from sluice_core.api.server import get_model_uri
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -100,10 +101,10 @@ def list_stable_revisions(body: Object) -> Iterator[Object]:
 def find_desired(body: Object) -> Model | None:
     """Return the model that the spec selects, or None while its alias is not resolved."""
     model = body["spec"]["model"]
-    if parse_alias(model["uri"]):
+    if parse_alias(get_model_uri(model)):
         known = (body.get("status") or {}).get("registry") or {}
         model = known.get("version") if known.get("alias") == model["uri"] else None
-    return Model(uri=model["uri"], digest=model.get("digest", "")) if model else None
+    return Model(uri=get_model_uri(model), digest=model.get("digest", "")) if model else None
 
 
 def find_attempt(body: Object, model: Model) -> int:
@@ -129,7 +130,7 @@ def find_first_attempt(body: Object, model: Model) -> int:
 
 def _is_superseded(body: Object, model: Model) -> bool:
     """Return whether the spec has moved on to another model."""
-    if not parse_alias(body["spec"]["model"]["uri"]):
+    if not parse_alias(get_model_uri(body["spec"]["model"])):
         return not model.matches(body["spec"]["model"])
     desired = find_desired(body)
     # The controller reads an alias periodically, so it may not have seen this model yet.
@@ -138,7 +139,7 @@ def _is_superseded(body: Object, model: Model) -> bool:
 
 def _awaits_alias(body: Object, model: Model) -> bool:
     """Return whether the controller may not have seen the alias move to this model yet."""
-    if not parse_alias(body["spec"]["model"]["uri"]):
+    if not parse_alias(get_model_uri(body["spec"]["model"])):
         return False
     desired = find_desired(body)
     is_elsewhere = desired is None or desired.uri != model.uri

@@ -17,6 +17,7 @@ from sluice_components.register.stage import RegistryLocation, copy_version
 from sluice_components.registry_address import find_local_path
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.load import load_documents, parse, parse_documents
+from sluice_core.api.server import get_model_uri
 from sluice_core.api.status import StableState
 from sluice_core.errors import SpecError
 from sluice_core.signing.stage import parse_statement, require_passed
@@ -161,7 +162,7 @@ def promote_model(request: PromotionRequest) -> Promotion:
         _apply(request, site.target, rollouts, document)
     return Promotion(
         deployment=name,
-        model=document["spec"]["model"]["uri"],
+        model=get_model_uri(document["spec"]["model"]),
         destination=str(request.to_file or (rollouts and rollouts.place)),
         attestations=tuple(names),
         statement=statement,

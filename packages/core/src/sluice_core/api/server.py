@@ -1,0 +1,129 @@
+"""A model that runs in a server of its own, instead of being a package."""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Annotated, Any
+
+from pydantic import Field
+
+from sluice_core.api.base import ApiModel
+from sluice_core.api.scalars import Decimal, LargeDecimal, Uri
+
+SERVER_PREFIX = "server://"
+"""The prefix of the URI that stands for a server in statuses and records."""
+BASE_PATH = "/v2/models/{deployment}/server"
+"""The gateway's path to which callers append the server's own paths."""
+MAX_EXAMPLE_LENGTH = 8192
+
+Expression = Annotated[str, Field(min_length=1, max_length=512)]
+ClassName = Annotated[str, Field(min_length=1, max_length=128)]
+_PATH = r"/[A-Za-z0-9._~:@+=,/-]*"
+_URL = rf"^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{{1,5}})?({_PATH})?$"
+_IMAGE = r"^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$"
+_VERSION = r"^[A-Za-z0-9][A-Za-z0-9._+-]*$"
+UrlPath = Annotated[str, Field(max_length=256, pattern=f"^{_PATH}$")]
+
+
+class ServerRequest(ApiModel):
+    """The requests that ask the server for predictions."""
+
+    path: UrlPath = "/predict"
+    """Path that callers use for predictions. Only these requests are split, mirrored and judged."""
+    server_path: UrlPath | None = None
+    """Path to which they are forwarded, if it differs, as with a path for each version."""
+    other_paths: tuple[UrlPath, ...] = Field(default=(), max_length=16)
+    """Prefixes of other paths on which callers may use any method, instead of only reading. The
+    stable revision serves all other paths.
+    """
+    example: Annotated[str, Field(min_length=1, max_length=MAX_EXAMPLE_LENGTH)] | None = None
+    """JSON body of a test request, which a revision must answer before it gets traffic."""
+    rows: Expression | None = None
+    """JMESPath expression for the input rows of a request. With it, the number of predictions is
+    checked. `sample` requires it.
+    """
+
+
+class ServerResponse(ApiModel):
+    """Where a JSON response has its predictions, and what they mean."""
+
+    prediction: Expression | None = None
+    """JMESPath expression for a prediction, or a list with one for each row. If unset, the class is
+    derived from `score`.
+    """
+    score: Expression | None = None
+    """JMESPath expression for each row's probability of `positive`, or its probabilities in the
+    order of `classes`.
+    """
+    confidence: Expression | None = None
+    """JMESPath expression for each row's probability of the predicted class, instead of `score`."""
+    classes: tuple[ClassName, ...] = Field(default=(), max_length=1000)
+    """The classes, as quoted strings. Without them, the model is a regression."""
+    positive: ClassName | None = None
+    """The class of interest, if there are two. Default: the second."""
+    threshold: Annotated[Decimal, Field(gt=0, lt=1)] | None = None
+    """Without `prediction`, the score from which `positive` is predicted. Default: 0.5."""
+
+
+class ServerGoal(StrEnum):
+    """The kind of result that users of the model depend on."""
+
+    DETECT = "detect"
+    CLASSIFY = "classify"
+    SCORE = "score"
+    AMOUNT = "amount"
+
+
+class ServerObjective(ApiModel):
+    """What the model is for, which selects its quality guardrails."""
+
+    goal: ServerGoal
+    """Finding a rare class, classifying, scoring, or estimating amounts."""
+    error_cap: Annotated[LargeDecimal, Field(gt=0)] | None = None
+    """For amounts, about the 99th percentile of the absolute errors."""
+
+
+class Server(ApiModel):
+    """Everything that identifies one version of such a model."""
+
+    version: Annotated[str, Field(max_length=63, pattern=_VERSION)] | None = Field(
+        default=None, repr=False
+    )
+    """Your name for the version of a model that has no `uri`. Change it whenever the model does."""
+    url: Annotated[str, Field(max_length=512, pattern=_URL)] | None = Field(
+        default=None, repr=False
+    )
+    """Base URL of a running server, such as `http://fraud-v2.shop:8080`, without credentials."""
+    image: Annotated[str, Field(max_length=512, pattern=_IMAGE)] | None = Field(
+        default=None, repr=False
+    )
+    """Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend runs it."""
+    port: Annotated[int, Field(ge=1, le=65535)] | None = Field(default=None, repr=False)
+    """The HTTP port of `image`."""
+    request: ServerRequest | None = Field(default=None, repr=False)
+    """The server's requests for predictions."""
+    response: ServerResponse | None = Field(default=None, repr=False)
+    """The predictions in the server's responses."""
+    objective: ServerObjective | None = Field(default=None, repr=False)
+    """What the server's model is for. Default: as in `sample`, or else `classify` or `amount`."""
+    sample: Uri | None = Field(default=None, repr=False)
+    """URI of the profile that `sluice rollout init --sample` creates. It adds segments, drift
+    detection and checks of the inputs.
+    """
+
+    @property
+    def is_relayed(self) -> bool:
+        """Whether Sluice forwards requests to the server. Otherwise it only receives logs."""
+        return bool(self.url or self.image)
+
+
+def get_model_uri(model: Mapping[str, Any]) -> str:
+    """Return the URI of a plain `spec.model`. A server has `server://LOCATION#VERSION`."""
+    if model.get("uri") or not model.get("version"):
+        return str(model.get("uri") or "")
+    place = str(model.get("url") or model.get("image") or "external")
+    return f"{SERVER_PREFIX}{place.rpartition('://')[2].partition('@')[0]}#{model['version']}"
+
+
+def is_server_uri(uri: str) -> bool:
+    """Return whether a URI stands for a server, which has no package."""
+    return uri.startswith(SERVER_PREFIX)
