@@ -1,0 +1,114 @@
+"""Predictions and rows are found in the bodies that common model servers use."""
+
+import math
+
+import pytest
+from sluice_package.extraction import (
+    InvalidExpressionError,
+    PredictionReader,
+    UnreadableBodyError,
+    count_rows,
+    guess_row_counts,
+    read_rows,
+)
+
+CLASS = {"prediction": "@", "classes": ["0", "1"]}
+SCORE = {"score": "@", "classes": ["no", "yes"]}
+THREE = {"score": "@", "classes": ["a", "b", "c"]}
+TEXT = {"prediction": "[].label", "confidence": "[].score", "classes": ["NEG", "POS"]}
+BOTH = {"prediction": "y", "score": "p", "classes": ["0", "1"]}
+COLUMNS = {"a": [1, 3], "b": [2, 4]}
+
+
+@pytest.mark.parametrize(
+    ("response", "document", "rows", "predictions", "confidences"),
+    [
+        (CLASS, [1, 1.0, "1", "1.0", True, "True", [[1]]], (), ["1"] * 7, None),
+        (CLASS, 0, {1}, ["0"], None),
+        (CLASS, [], {0}, [], None),
+        (CLASS | {"classes": ["False", "True"]}, [False, "true"], (), ["0", "1"], None),
+        (CLASS | {"classes": ["01", "1"]}, ["01", "1"], (), ["01", "1"], None),
+        ({"prediction": "@"}, [[2], ["2.5"]], {2}, [2.0, 2.5], None),
+        (SCORE, [0.25, 0.75], {2}, ["no", "yes"], [0.75, 0.75]),
+        (SCORE, [0.25, 0.75], {1}, ["yes"], [0.75]),
+        (SCORE, {"shape": [1, 2], "data": [0.25, 0.75]}, (), ["yes"], [0.75]),
+        (SCORE, {"yes": 0.25, "no": 0.75}, (), ["no"], [0.75]),
+        (SCORE, [[1.0000001]], (), ["yes"], [1.0]),
+        (SCORE | {"threshold": "0.25"}, 0.25, (), ["yes"], [0.25]),
+        (SCORE | {"positive": "no"}, 0.75, (), ["no"], [0.75]),
+        (THREE, [0.2, 0.3, 0.5, 0.6, 0.3, 0.1], (), ["c", "a"], [0.5, 0.6]),
+        (TEXT, [{"label": "NEG", "score": 0.9}], {1}, ["NEG"], [0.9]),
+        (BOTH, {"y": 0, "p": 0.75}, (), ["0"], [0.25]),
+    ],
+)
+def test_predictions_are_read(response, document, rows, predictions, confidences):
+    found = PredictionReader(response).read(document, rows)
+    assert (found.predictions, found.confidences) == (predictions, confidences)
+
+
+@pytest.mark.parametrize(
+    ("response", "document", "rows", "code"),
+    [
+        (BOTH, {"error": "busy"}, (), "NothingSelected"),
+        (CLASS, [], (), "NothingSelected"),
+        ({"prediction": "abs(@)"}, "text", (), "NothingSelected"),
+        (CLASS, [1], {2}, "WrongPredictionCount"),
+        (BOTH, {"y": [0, 1], "p": [0.5]}, (), "WrongPredictionCount"),
+        *((CLASS, [one], (), "UnlistedClass") for one in (2, None, math.nan, {}, [0, 1])),
+        *(({"prediction": "@"}, one, (), "InvalidAmount") for one in ("inf", True, 10**400)),
+        *((SCORE, [one], (), "InvalidScore") for one in (-2.1, math.nan, None, [0.9, 0.9])),
+        (THREE, [0.5, 0.5], (), "InvalidScore"),
+    ],
+)
+def test_unreadable_response_is_reported_with_its_cause(response, document, rows, code):
+    with pytest.raises(UnreadableBodyError) as raised:
+        PredictionReader(response).read(document, rows)
+    assert raised.value.code == code
+
+
+@pytest.mark.parametrize(
+    "response",
+    [{}, {"prediction": "a["}, {"prediction": "a[:1].argmax(@)"}, {"score": "p"}],
+)
+def test_invalid_description_is_refused_before_any_response(response):
+    with pytest.raises(InvalidExpressionError):
+        PredictionReader(response)
+
+
+@pytest.mark.parametrize(
+    "found",
+    [
+        COLUMNS,
+        [[1, 2], [3, 4]],
+        [1, 2, 3, 4],
+        {"columns": ["b", "a"], "data": [[2, 1], [4, 3]]},
+        [{"name": "x", "shape": [2, 2], "data": [1, 2, 3, 4]}],
+        {"name": "x", "shape": [-1, 2], "data": [1, 2, 3, 4]},
+        [{"name": name, "shape": [2, 1], "data": data} for name, data in COLUMNS.items()],
+    ],
+)
+def test_each_form_of_a_table_has_the_same_columns(found):
+    assert (count_rows(found, 2), read_rows(found, ["a", "b"])) == (2, COLUMNS)
+
+
+def test_an_object_and_a_text_are_one_row():
+    assert (count_rows({"a": 1}), read_rows({"a": 1}, ["a"])) == (1, [{"a": 1}])
+    assert (count_rows("good"), read_rows("good", ["text"])) == (1, {"text": ["good"]})
+
+
+def test_rows_of_another_width_are_unreadable():
+    with pytest.raises(UnreadableBodyError):
+        read_rows([[1, 2], [3]], ["a", "b"])
+
+
+@pytest.mark.parametrize(
+    ("request_body", "counts"),
+    [
+        ({"a": 1}, {1}),
+        ({"instances": [[1, 2, 3]] * 2}, {2}),
+        ({"inputs": [{"shape": [2, 3], "data": [0] * 6}]}, {2}),
+        ({"batch": {"texts": ["a", "b", "c"]}}, {1, 3}),
+    ],
+)
+def test_row_counts_are_guessed_without_an_expression(request_body, counts):
+    assert guess_row_counts(request_body) == counts
