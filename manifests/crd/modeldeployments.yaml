@@ -166,7 +166,7 @@ spec:
                     type: object
                     properties:
                       path:
-                        description: Path that callers use for predictions. Only these requests are split,
+                        description: Path to which callers POST for predictions. Only these are split,
                           mirrored and judged.
                         type: string
                         default: /predict
@@ -200,6 +200,12 @@ spec:
                         type: string
                         maxLength: 512
                         minLength: 1
+                      timeoutSeconds:
+                        description: Time after which a request to the server fails with HTTP 504.
+                        type: integer
+                        default: 15
+                        maximum: 240
+                        minimum: 1
                   response:
                     description: The predictions in the server's responses.
                     type: object
@@ -268,6 +274,13 @@ spec:
                     type: string
                     maxLength: 2048
                     minLength: 1
+                  secretName:
+                    description: Secret in the same namespace with the credentials for `uri` or `url`.
+                      For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a file
+                      for each key.
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                   uri:
                     description: 'URI of the model package: `models:/NAME/VERSION`, `file:///folder` or
                       `s3://bucket/path`. With `models:/NAME@ALIAS`, a rollout starts whenever the alias
@@ -305,11 +318,6 @@ spec:
                     type: integer
                     maximum: 100
                     minimum: 1
-                  secretName:
-                    description: Secret in the same namespace with the credentials for `uri` or `url`.
-                    type: string
-                    maxLength: 253
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                   allowMirroring:
                     description: '`true` confirms that `url` or `image` may get copies of requests, which
                       repeat their side effects and their cost.'
@@ -2283,8 +2291,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2315,6 +2323,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2383,6 +2396,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               candidate:
                 description: The revision being rolled out.
                 type: object
@@ -2443,8 +2463,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2475,6 +2495,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2538,6 +2563,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               previous:
                 description: The stable revision before the last promotion, kept loaded until the bake
                   ends.
@@ -2599,8 +2631,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2631,6 +2663,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2694,6 +2731,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               standby:
                 description: A former stable revision, kept loaded for `spec.fallback`.
                 type: object
@@ -2754,8 +2798,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2786,6 +2830,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2849,6 +2898,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               attempt:
                 description: Number of the current attempt. Its RolloutRun records every decision.
                 type: integer
@@ -3471,7 +3527,7 @@ spec:
                               type: object
                               properties:
                                 path:
-                                  description: Path that callers use for predictions. Only these requests
+                                  description: Path to which callers POST for predictions. Only these
                                     are split, mirrored and judged.
                                   type: string
                                   maxLength: 256
@@ -3503,6 +3559,12 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                timeoutSeconds:
+                                  description: Time after which a request to the server fails with HTTP
+                                    504.
+                                  type: integer
+                                  maximum: 240
+                                  minimum: 1
                             response:
                               description: The predictions in the server's responses.
                               type: object
@@ -3569,6 +3631,13 @@ spec:
                               type: string
                               maxLength: 2048
                               minLength: 1
+                            secretName:
+                              description: Secret in the same namespace with the credentials for `uri`
+                                or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                with a file for each key.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     outcome:
                       description: Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn.
                       type: string
@@ -3669,7 +3738,7 @@ spec:
                               type: object
                               properties:
                                 path:
-                                  description: Path that callers use for predictions. Only these requests
+                                  description: Path to which callers POST for predictions. Only these
                                     are split, mirrored and judged.
                                   type: string
                                   maxLength: 256
@@ -3701,6 +3770,12 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                timeoutSeconds:
+                                  description: Time after which a request to the server fails with HTTP
+                                    504.
+                                  type: integer
+                                  maximum: 240
+                                  minimum: 1
                             response:
                               description: The predictions in the server's responses.
                               type: object
@@ -3767,6 +3842,13 @@ spec:
                               type: string
                               maxLength: 2048
                               minLength: 1
+                            secretName:
+                              description: Secret in the same namespace with the credentials for `uri`
+                                or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                with a file for each key.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 maxItems: 50
               registry:
                 description: 'Registry models: the alias''s version, and which outcomes were written back.'
@@ -4187,7 +4269,7 @@ spec:
                                 type: object
                                 properties:
                                   path:
-                                    description: Path that callers use for predictions. Only these requests
+                                    description: Path to which callers POST for predictions. Only these
                                       are split, mirrored and judged.
                                     type: string
                                     maxLength: 256
@@ -4221,6 +4303,12 @@ spec:
                                     type: string
                                     maxLength: 512
                                     minLength: 1
+                                  timeoutSeconds:
+                                    description: Time after which a request to the server fails with HTTP
+                                      504.
+                                    type: integer
+                                    maximum: 240
+                                    minimum: 1
                               response:
                                 description: The predictions in the server's responses.
                                 type: object
@@ -4287,6 +4375,13 @@ spec:
                                 type: string
                                 maxLength: 2048
                                 minLength: 1
+                              secretName:
+                                description: Secret in the same namespace with the credentials for `uri`
+                                  or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                  with a file for each key.
+                                type: string
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                       since:
                         description: When the wait began.
                         type: string

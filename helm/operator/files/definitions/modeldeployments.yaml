@@ -168,7 +168,7 @@ spec:
                     type: object
                     properties:
                       path:
-                        description: Path that callers use for predictions. Only these requests are split,
+                        description: Path to which callers POST for predictions. Only these are split,
                           mirrored and judged.
                         type: string
                         default: /predict
@@ -202,6 +202,12 @@ spec:
                         type: string
                         maxLength: 512
                         minLength: 1
+                      timeoutSeconds:
+                        description: Time after which a request to the server fails with HTTP 504.
+                        type: integer
+                        default: 15
+                        maximum: 240
+                        minimum: 1
                   response:
                     description: The predictions in the server's responses.
                     type: object
@@ -270,6 +276,13 @@ spec:
                     type: string
                     maxLength: 2048
                     minLength: 1
+                  secretName:
+                    description: Secret in the same namespace with the credentials for `uri` or `url`.
+                      For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a file
+                      for each key.
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                   uri:
                     description: 'URI of the model package: `models:/NAME/VERSION`, `file:///folder` or
                       `s3://bucket/path`. With `models:/NAME@ALIAS`, a rollout starts whenever the alias
@@ -307,11 +320,6 @@ spec:
                     type: integer
                     maximum: 100
                     minimum: 1
-                  secretName:
-                    description: Secret in the same namespace with the credentials for `uri` or `url`.
-                    type: string
-                    maxLength: 253
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                   allowMirroring:
                     description: '`true` confirms that `url` or `image` may get copies of requests, which
                       repeat their side effects and their cost.'
@@ -2285,8 +2293,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2317,6 +2325,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2385,6 +2398,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               candidate:
                 description: The revision being rolled out.
                 type: object
@@ -2445,8 +2465,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2477,6 +2497,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2540,6 +2565,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               previous:
                 description: The stable revision before the last promotion, kept loaded until the bake
                   ends.
@@ -2601,8 +2633,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2633,6 +2665,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2696,6 +2733,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               standby:
                 description: A former stable revision, kept loaded for `spec.fallback`.
                 type: object
@@ -2756,8 +2800,8 @@ spec:
                         type: object
                         properties:
                           path:
-                            description: Path that callers use for predictions. Only these requests are
-                              split, mirrored and judged.
+                            description: Path to which callers POST for predictions. Only these are split,
+                              mirrored and judged.
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
@@ -2788,6 +2832,11 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          timeoutSeconds:
+                            description: Time after which a request to the server fails with HTTP 504.
+                            type: integer
+                            maximum: 240
+                            minimum: 1
                       response:
                         description: The predictions in the server's responses.
                         type: object
@@ -2851,6 +2900,13 @@ spec:
                         type: string
                         maxLength: 2048
                         minLength: 1
+                      secretName:
+                        description: Secret in the same namespace with the credentials for `uri` or `url`.
+                          For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
+                          file for each key.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               attempt:
                 description: Number of the current attempt. Its RolloutRun records every decision.
                 type: integer
@@ -3473,7 +3529,7 @@ spec:
                               type: object
                               properties:
                                 path:
-                                  description: Path that callers use for predictions. Only these requests
+                                  description: Path to which callers POST for predictions. Only these
                                     are split, mirrored and judged.
                                   type: string
                                   maxLength: 256
@@ -3505,6 +3561,12 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                timeoutSeconds:
+                                  description: Time after which a request to the server fails with HTTP
+                                    504.
+                                  type: integer
+                                  maximum: 240
+                                  minimum: 1
                             response:
                               description: The predictions in the server's responses.
                               type: object
@@ -3571,6 +3633,13 @@ spec:
                               type: string
                               maxLength: 2048
                               minLength: 1
+                            secretName:
+                              description: Secret in the same namespace with the credentials for `uri`
+                                or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                with a file for each key.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     outcome:
                       description: Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn.
                       type: string
@@ -3671,7 +3740,7 @@ spec:
                               type: object
                               properties:
                                 path:
-                                  description: Path that callers use for predictions. Only these requests
+                                  description: Path to which callers POST for predictions. Only these
                                     are split, mirrored and judged.
                                   type: string
                                   maxLength: 256
@@ -3703,6 +3772,12 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                timeoutSeconds:
+                                  description: Time after which a request to the server fails with HTTP
+                                    504.
+                                  type: integer
+                                  maximum: 240
+                                  minimum: 1
                             response:
                               description: The predictions in the server's responses.
                               type: object
@@ -3769,6 +3844,13 @@ spec:
                               type: string
                               maxLength: 2048
                               minLength: 1
+                            secretName:
+                              description: Secret in the same namespace with the credentials for `uri`
+                                or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                with a file for each key.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 maxItems: 50
               registry:
                 description: 'Registry models: the alias''s version, and which outcomes were written back.'
@@ -4189,7 +4271,7 @@ spec:
                                 type: object
                                 properties:
                                   path:
-                                    description: Path that callers use for predictions. Only these requests
+                                    description: Path to which callers POST for predictions. Only these
                                       are split, mirrored and judged.
                                     type: string
                                     maxLength: 256
@@ -4223,6 +4305,12 @@ spec:
                                     type: string
                                     maxLength: 512
                                     minLength: 1
+                                  timeoutSeconds:
+                                    description: Time after which a request to the server fails with HTTP
+                                      504.
+                                    type: integer
+                                    maximum: 240
+                                    minimum: 1
                               response:
                                 description: The predictions in the server's responses.
                                 type: object
@@ -4289,6 +4377,13 @@ spec:
                                 type: string
                                 maxLength: 2048
                                 minLength: 1
+                              secretName:
+                                description: Secret in the same namespace with the credentials for `uri`
+                                  or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
+                                  with a file for each key.
+                                type: string
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                       since:
                         description: When the wait began.
                         type: string

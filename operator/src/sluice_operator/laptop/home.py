@@ -65,7 +65,7 @@ RETENTION = "retention-days"
 """The file with the ledger's retention period. Without it, predictions are never deleted."""
 MAX_RETENTION_DAYS = 3650
 KNOWN_FILES = (
-    "audit",
+    *("audit", "secrets"),
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
     *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION),

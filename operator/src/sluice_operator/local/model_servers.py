@@ -10,7 +10,8 @@ from urllib.parse import unquote, urlsplit
 
 import httpx
 from pydantic import ValidationError
-from sluice_core.errors import ModelNotFoundError
+from sluice_core.api.server import Server
+from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.local.process import Process
 from sluice_core.types import Revision
@@ -118,12 +119,11 @@ class ModelServer:
         """See `Program.launch`."""
         self._passed_smoke_test = False
         self._replace_taken_ports()
-        model = self._config.resolve(self.revision)
-        self._read_package(model)
         spec = ModelServerSpec(
             deployment=self.deployment,
             revision=self.revision,
-            model=model,
+            model=self._find_model(),
+            credentials=self._find_credentials(),
             ports=self._ports,
             ledger=self._config.ledger,
             spool=self._config.spool,
@@ -137,10 +137,10 @@ class ModelServer:
         self._client.timeout = httpx.Timeout(health_timeout(self._timeouts))
         try:
             if self._get("/ready").status_code != httpx.codes.OK:
-                return Health(ready=False, refused=self._load_error())
+                return self._explain_unready()
             refused = "" if self._passed_smoke_test else self._run_smoke_test()
             if not refused and not self._passed_smoke_test:
-                self._read_outputs()
+                self._read_interface()
             self._passed_smoke_test = not refused
             self._timeouts = 0
             return Health(ready=self._passed_smoke_test, refused=refused)
@@ -160,6 +160,14 @@ class ModelServer:
     @property
     def _folder(self) -> Path:
         return self._config.folder / "servers" / self.revision.name
+
+    def _find_model(self) -> Path | None:
+        model = self._config.resolve(self.revision)
+        self._read_package(model)
+        return model
+
+    def _find_credentials(self) -> Path | None:
+        return None
 
     def _read_package(self, model: Path) -> None:
         """Skip a package whose contract cannot be read, because its server reports that better."""
@@ -181,7 +189,7 @@ class ModelServer:
         )
         self._declared = ModelInterface.model_validate(interface | {"digest": _load_digest(model)})
 
-    def _read_outputs(self) -> None:
+    def _read_interface(self) -> None:
         """Read the outputs from the V2 metadata, because only the loaded model knows them."""
         response = self._get("")
         listed = response.json().get("outputs") if response.is_success else None
@@ -198,12 +206,14 @@ class ModelServer:
     def _url(self) -> str:
         return f"http://{LOOPBACK}:{self.port}/v2/models/{self.deployment}"
 
-    def _load_error(self) -> str:
-        answer = self._get("")
-        if answer.status_code != httpx.codes.OK:
-            return ""
-        parameters = answer.json().get("parameters") or {}
-        return str(parameters.get("refused", ""))
+    def _read_parameters(self) -> dict[str, Any]:
+        response = self._get("")
+        return (response.is_success and response.json().get("parameters")) or {}
+
+    def _explain_unready(self) -> Health:
+        found = self._read_parameters()
+        refused, waiting = (str(found.get(key) or "") for key in ("refused", "waiting"))
+        return Health(ready=False, refused=refused, waiting=waiting)
 
     def _run_smoke_test(self) -> str:
         """Return why all smoke requests fail, or "" if one succeeds or there is no contract.
@@ -231,6 +241,47 @@ class ModelServer:
                 self._config.pool.release(getattr(ports, name))
                 ports = replace(ports, **{name: self._config.pool.acquire()})
         self._ports = ports
+
+
+class Relay(ModelServer):
+    """The relay to a user's own server. It sends the test request itself."""
+
+    def _find_model(self) -> Path | None:
+        sample = self.revision.server and self.revision.server.sample
+        if not sample:
+            return None
+        return self._config.resolve(Revision(name=f"{self.revision.name}'s sample", uri=sample))
+
+    def _find_credentials(self) -> Path | None:
+        assert self.revision.server is not None
+        return check_server(self.revision.server, self._config.folder)
+
+    def _read_interface(self) -> None:
+        self.interface = ModelInterface.model_validate(self._read_parameters().get("interface"))
+
+
+def check_server(server: Server, home: Path) -> Path | None:
+    """Check that local mode can relay to a server, and return the folder of its credentials.
+
+    Raises:
+        SpecError: The server is an image, or its credentials are missing.
+    """
+    if server.image:
+        raise SpecError(
+            "spec.model.image: local mode cannot run images",
+            hint="start the container yourself, and replace `image` and `port` with its `url`",
+            code="ImageNeedsCluster",
+        )
+    if not server.secret_name:
+        return None
+    folder = home.absolute() / "secrets" / server.secret_name
+    if not any(file.is_file() for file in folder.glob("[!.]*")):
+        raise SpecError(
+            f"spec.model.secretName: {folder} has no files",
+            hint="in local mode, create this directory with one file for each key of the Secret",
+            code="MissingSecret",
+        )
+    return folder
 
 
 def health_timeout(missed: int) -> float:
@@ -312,7 +363,7 @@ class ModelServers:
             if name in self._servers:
                 self._servers[name].unrouted_at = None
                 continue
-            server = ModelServer(self._config, deployment, revision)
+            server = (Relay if revision.server else ModelServer)(self._config, deployment, revision)
             supervisor = server.supervisor(self._changed)
             self._servers[name] = RunningServer(server=server, supervisor=supervisor)
             supervisor.start()

@@ -32,14 +32,16 @@ class ModelServerSpec:
 
     deployment: str
     revision: Revision
-    model: Path
-    """Folder of the model package."""
+    model: Path | None
+    """Folder of the model package, or of a relay's sample if it has one."""
     ports: ModelServerPorts
     ledger: str
     """URL of the ledger; empty to record nothing."""
     spool: Path
     feature_store: str = ""
     """URL of the online store; empty to use the environment's."""
+    credentials: Path | None = None
+    """Folder with the credentials that a relay sends to its server."""
 
 
 class Runtime(Protocol):
@@ -81,34 +83,40 @@ def build_model_settings(spec: ModelServerSpec) -> dict[str, Any]:
     extra = {
         "deployment": spec.deployment,
         "revision": spec.revision.name,
-        "digest": spec.revision.digest or _read_digest(spec),
+        "digest": _find_digest(spec),
         "ledger": spec.ledger,
         "spool": str(spec.spool),
         "refusal": "stay",  # keep running and report the reason, instead of crash-looping
         **({"feature_store": spec.feature_store} if spec.feature_store else {}),
     }
+    folders = {"uri": spec.model, "credentials": spec.credentials}
+    parameters: dict[str, Any] = {key: str(path) for key, path in folders.items() if path}
+    if spec.revision.server:
+        parameters["server"] = spec.revision.server.to_dict()
     return {
         "name": spec.deployment,
         "implementation": "sluice_serving.runtime.SluiceModel",
-        "parameters": {"uri": str(spec.model), "extra": extra},
+        "parameters": parameters | {"extra": extra},
     }
 
 
 def read_model_folder(folder: Path) -> Path | None:
-    """Return the package that a server's directory refers to, or None if it was removed."""
+    """Return the package that a server's directory refers to, or None if there is none."""
     try:
         settings = json.loads((folder / "model-settings.json").read_text())
     except FileNotFoundError:
         return None
-    return Path(settings["parameters"]["uri"])
+    return Path(uri) if (uri := settings["parameters"].get("uri")) else None
 
 
-def _read_digest(spec: ModelServerSpec) -> str:
-    """Read the digest from the package's manifest, for a revision that specifies none.
+def _find_digest(spec: ModelServerSpec) -> str:
+    """Return the revision's digest, or else the one in its package's manifest.
 
     Raises:
         ModelNotFoundError: The path is not a package, or its manifest is corrupt.
     """
+    if spec.revision.digest or spec.revision.server or spec.model is None:
+        return spec.revision.digest
     try:
         return read_manifest(spec.model).digest
     except PackageError as error:

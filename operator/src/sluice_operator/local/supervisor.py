@@ -8,7 +8,7 @@ import os
 import threading
 import weakref
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from multiprocessing.connection import wait
 from typing import Protocol
 
@@ -44,6 +44,8 @@ class Health:
     ready: bool
     refused: str = ""
     """The program's own reason why it will never be ready. Empty if it still can be."""
+    waiting: str = ""
+    """What a responsive program is waiting for. A restart would not help it."""
 
 
 class Program(Protocol):
@@ -87,10 +89,12 @@ class ProgramState:
     starved: int = 0
     """Consecutive failed health checks during which the process was starved of CPU."""
     last_end: str = ""
+    waiting: str = field(default="", repr=False)
+    """`Health.waiting` of the last check."""
 
     def after_start(self, pid: int) -> "ProgramState":
         """Return the state after a start."""
-        return replace(self, pid=pid, answered=False, misses=0, idle=0, starved=0)
+        return replace(self, pid=pid, answered=False, misses=0, idle=0, starved=0, waiting="")
 
     def after_health_check(
         self, health: Health, activity: CpuActivity = CpuActivity.IDLE
@@ -98,7 +102,9 @@ class ProgramState:
         """Return the state after a health check, given the CPU activity during the check."""
         if health.ready:
             good = replace(self, ready=True, was_ready=True, answered=True)
-            return replace(good, failed="", crashes=0, misses=0, idle=0, starved=0)
+            return replace(good, failed="", crashes=0, misses=0, idle=0, starved=0, waiting="")
+        if health.waiting and not health.refused:
+            return replace(self, ready=False, waiting=health.waiting, misses=0, idle=0, starved=0)
         starves = activity is CpuActivity.STARVED
         missed = replace(
             self,
@@ -106,6 +112,7 @@ class ProgramState:
             idle=self.idle + (activity is CpuActivity.IDLE),
             starved=self.starved + starves,
             failed=health.refused or self.failed,
+            waiting="",
         )
         silent = missed.misses >= MISSES_UNREADY or missed.starved >= MISSES_STARVED
         return replace(missed, ready=self.ready and not silent)
@@ -135,8 +142,8 @@ class ProgramState:
         """Why the program is not ready yet. Empty if it is ready or has failed."""
         if self.ready or self.failed:
             return ""
-        if self.answered and self.pid is not None:
-            return "its server fails its health checks"
+        if (self.answered or self.waiting) and self.pid is not None:
+            return self.waiting or "its server fails its health checks"
         return (
             f"{self.last_end}; its server is restarting" if self.ends else "its server is starting"
         )
@@ -156,8 +163,8 @@ class ProgramState:
         """The delay before the next health check."""
         if self.is_healthy:
             return CHECK_HEALTHY_SECONDS
-        waiting = not self.ready and not self.failed
-        return CHECK_STARTING_SECONDS if waiting else CHECK_READY_SECONDS
+        is_starting = not (self.ready or self.failed or self.waiting)
+        return CHECK_STARTING_SECONDS if is_starting else CHECK_READY_SECONDS
 
     @property
     def backoff_seconds(self) -> float:

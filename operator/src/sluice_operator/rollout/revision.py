@@ -29,7 +29,8 @@ def build_revision(deployment: str, spec: Spec) -> Revision:
 def use_revision(spec: Spec, revision: Revision) -> Spec:
     """Return the spec with the model of a revision."""
     fields = {"uri": revision.uri, "digest": revision.digest, "requirements": revision.requirements}
-    model = spec.model.model_copy(update=fields | dict(revision.server or Server()))
+    server = revision.server or Server().model_copy(update={"secret_name": spec.model.secret_name})
+    model = spec.model.model_copy(update=fields | dict(server))
     return spec.model_copy(update={"model": model})
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from sluice_core.api.base import ApiModel
-from sluice_core.api.scalars import Decimal, LargeDecimal, Uri
+from sluice_core.api.scalars import Decimal, LargeDecimal, SecretName, Uri
 
 SERVER_PREFIX = "server://"
 """The prefix of the URI that stands for a server in statuses and records."""
@@ -28,7 +28,7 @@ class ServerRequest(ApiModel):
     """The requests that ask the server for predictions."""
 
     path: UrlPath = "/predict"
-    """Path that callers use for predictions. Only these requests are split, mirrored and judged."""
+    """Path to which callers POST for predictions. Only these are split, mirrored and judged."""
     server_path: UrlPath | None = None
     """Path to which they are forwarded, if it differs, as with a path for each version."""
     other_paths: tuple[UrlPath, ...] = Field(default=(), max_length=16)
@@ -41,6 +41,8 @@ class ServerRequest(ApiModel):
     """JMESPath expression for the input rows of a request. With it, the number of predictions is
     checked. `sample` requires it.
     """
+    timeout_seconds: Annotated[int, Field(ge=1, le=240)] = 15
+    """Time after which a request to the server fails with HTTP 504."""
 
 
 class ServerResponse(ApiModel):
@@ -108,6 +110,10 @@ class Server(ApiModel):
     sample: Uri | None = Field(default=None, repr=False)
     """URI of the profile that `sluice rollout init --sample` creates. It adds segments, drift
     detection and checks of the inputs.
+    """
+    secret_name: SecretName | None = None
+    """Secret in the same namespace with the credentials for `uri` or `url`. For `url` in local
+    mode, it is the directory `.sluice/secrets/NAME`, with a file for each key.
     """
 
     @property

@@ -173,8 +173,6 @@ class Model(Server):
     """Memory per replica, for example `512Mi`. It is used to schedule the model."""
     replicas: Annotated[int, Field(ge=1, le=100)] | None = None
     """Replicas per revision. Default: 1, or the number that an autoscaler of the Models sets."""
-    secret_name: SecretName | None = None
-    """Secret in the same namespace with the credentials for `uri` or `url`."""
     allow_mirroring: bool | None = Field(default=None, repr=False)
     """`true` confirms that `url` or `image` may get copies of requests, which repeat their side
     effects and their cost.

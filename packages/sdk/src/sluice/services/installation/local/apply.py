@@ -18,6 +18,7 @@ from sluice_operator.controller.status import format_earlier_rejection
 from sluice_operator.gateway.policy import UNDECLARED, normalize_oidc
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_operator.laptop.lock import lock_owner_pid
+from sluice_operator.local.model_servers import check_server
 
 from sluice.services.installation.governance_objects import (
     check_records,
@@ -126,6 +127,8 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
             home.in_force(one.spec, wanted.gates)
             if one in wanted.deployments:
                 _check_access(home, one.spec.access)
+            if one in wanted.deployments and (server := one.spec.model.server):
+                check_server(server, home.root)
         except SpecError as error:
             raise SpecError.wrap(error, f"{one.metadata.name}: ") from error
     check_records(home.objects, NAMESPACE, wanted.governance)
