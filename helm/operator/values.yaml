@@ -109,6 +109,10 @@ settings:
   # Interval between routine writes of evidence and counts. It grows automatically with many active
   # rollouts, so that each kind of record costs at most 15 writes per second.
   checkpointSeconds: 30.0
+  # Watched namespaces whose verdicts Argo Rollouts and Flagger can read.
+  verdictNamespaces: []
+  # Port for those verdicts (`/v1/verdicts`).
+  verdictPort: 8082
   # Port for liveness and readiness probes (`/healthz`, `/readyz`).
   healthPort: 8081
   # Port for the operator's own metrics (`/metrics`).
@@ -158,6 +162,10 @@ secretUrls:
 notifications:
   # Secret with the key `receivers.yaml`, and with any files that it refers to.
   existingSecret: ''
+# The endpoint for Argo Rollouts and Flagger, which `settings.verdictNamespaces` enables.
+verdicts:
+  # Namespaces whose Pods the NetworkPolicy admits to the verdict port.
+  clientNamespaces: [argo-rollouts, flagger-system]
 # The key that signs the results of rollouts in namespaces that are stages.
 stageKey:
   # Secret with the key `key`, which holds a private key from `sluice key create`.

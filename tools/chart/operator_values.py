@@ -79,6 +79,13 @@ class Policy(Part):
     `settings.namespaces`."""
 
 
+class Verdicts(Part):
+    """Network access to the verdict endpoint."""
+
+    client_namespaces: tuple[str, ...] = ("argo-rollouts", "flagger-system")
+    """Namespaces whose Pods the NetworkPolicy admits to the verdict port."""
+
+
 class LedgerToken(Part):
     """A token for authenticating to the ledger."""
 
@@ -188,6 +195,8 @@ class Values(Chart):
     """URLs that contain a password. They override the URLs in `settings`."""
     notifications: Notifications = Notifications()
     """Webhooks about rollouts."""
+    verdicts: Verdicts = Verdicts()
+    """The endpoint for Argo Rollouts and Flagger, which `settings.verdictNamespaces` enables."""
     stage_key: StageKey = StageKey()
     """The key that signs the results of rollouts in namespaces that are stages."""
     telemetry: Telemetry = Telemetry()

@@ -12,6 +12,7 @@ from sluice_operator.kube.rbac import (
     build_rules,
     build_server_rules,
     build_stream_rules,
+    build_verdict_rules,
     cluster_role,
     lease_role,
 )
@@ -29,6 +30,7 @@ def rules() -> str:
         "namespaceRules": [rule for rule in everywhere if _namespaced(rule)],
         "leaseRules": lease_role()["rules"],
         "gatewayRules": build_gateway_rules(),
+        "verdictRules": build_verdict_rules(),
         "streamRules": build_stream_rules(),
         "serverRules": build_server_rules(),
     }

@@ -175,6 +175,30 @@
   - patch
 {{- end }}
 
+{{- define "operator.verdictRules" -}}
+- apiGroups:
+  - ''
+  resources:
+  - secrets
+  verbs:
+  - get
+  resourceNames:
+  - sluice-verdict-tokens
+- apiGroups:
+  - apps
+  resources:
+  - deployments
+  - replicasets
+  verbs:
+  - get
+- apiGroups:
+  - flagger.app
+  resources:
+  - canaries
+  verbs:
+  - get
+{{- end }}
+
 {{- define "operator.streamRules" -}}
 - apiGroups:
   - ''

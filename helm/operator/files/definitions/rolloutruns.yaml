@@ -425,7 +425,7 @@ spec:
                       format: date-time
                 maxItems: 64
               promotion:
-                description: Present if the candidate was promoted under a GovernancePolicy.
+                description: Present if the candidate was promoted.
                 type: object
                 properties:
                   at:
@@ -433,13 +433,17 @@ spec:
                     type: string
                     format: date-time
                   policyDigest:
-                    description: Digest of the rollout policy.
+                    description: Digest of the rollout policy. Empty without a GovernancePolicy.
                     type: string
                     maxLength: 128
                   replaced:
                     description: Digest of the previous stable model, or its revision if it has none.
                     type: string
                     maxLength: 128
+                  replacedUri:
+                    description: URI of that model.
+                    type: string
+                    maxLength: 2048
                   steps:
                     description: Number of steps in the plan.
                     type: integer

@@ -4,7 +4,7 @@ import logging
 import os
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import partial
@@ -40,6 +40,7 @@ from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.quota import FAILED_CREATE, QuotaAwareEngine, QuotaRefusals
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import NAMESPACE, NO_LABEL, Settings, settings_of
+from sluice_operator.controller.verdict.cluster import build_endpoint
 from sluice_operator.evidence.backtests import read_backtest
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
@@ -422,5 +423,11 @@ def main() -> int:
         sys.stderr.write(f"{escape_controls(hide_passwords(str(error)))}\n")
         return 2
     call_on_stop_signal(operator.stop)
-    operator.run()
+    with ExitStack() as stack:
+        if settings.verdict_namespaces:  # separate connections, so that no rollback waits
+            options = ClientOptions(user_agent="sluice-operator/verdicts")
+            cluster = KubernetesClient(login(settings.kubeconfig), options)
+            address = settings.bind, settings.verdict_port
+            stack.enter_context(build_endpoint(settings, cluster).serve(address))
+        operator.run()
     return 0

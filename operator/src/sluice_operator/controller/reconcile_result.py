@@ -191,8 +191,9 @@ def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
         "endedAt": format_micro_timestamp(ended.ended_at),
     }
     before, clearance = result.before, result.seen.clearance
-    if clearance and ended.outcome is Outcome.PROMOTED and not before.going_back:
-        record = record_promotion(result.spec, before, clearance.policy_digest, ended.ended_at)
+    if ended.outcome is Outcome.PROMOTED and not before.going_back:
+        policy_digest = clearance.policy_digest if clearance else ""
+        record = record_promotion(result.spec, before, policy_digest, ended.ended_at)
         shown["promotion"] = record.to_dict()
     return shown
 

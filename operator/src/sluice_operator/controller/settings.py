@@ -110,12 +110,16 @@ class Settings(PrometheusSettings):
     It grows automatically with many active rollouts, so that each kind of record costs at most 15
     writes per second.
     """
+    verdict_namespaces: StringList = ()
+    """Watched namespaces whose verdicts Argo Rollouts and Flagger can read, separated by commas."""
+    verdict_port: Port = 8082
+    """Port for those verdicts (`/v1/verdicts`); 0 selects a free port."""
     health_port: Port = 8081
     """Port for liveness and readiness probes (`/healthz`, `/readyz`); 0 selects a free port."""
     metrics_port: Port = 8080
     """Port for the operator's own metrics (`/metrics`); 0 selects a free port."""
     bind: str = "0.0.0.0"  # noqa: S104 - a Pod's probes and scrapes come from outside of it
-    """Address that the health and metrics ports bind to."""
+    """Address that the health, metrics and verdict ports bind to."""
     log_format: Literal["json", "text"] = "json"
     """Format of log lines."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
@@ -124,14 +128,15 @@ class Settings(PrometheusSettings):
     """Kubeconfig file to use instead of the Pod's ServiceAccount."""
 
     @model_validator(mode="after")
-    def _check_gateways(self) -> Self:
-        """Reject unwatched gateway namespaces, which would appear to have nothing to protect."""
-        if self.namespaces and (unwatched := set(self.gateway_namespaces) - set(self.namespaces)):
-            raise InvalidSettingError(
-                f"{PREFIX}GATEWAY_NAMESPACES: {min(unwatched)} is not watched; add it to"
-                f" {PREFIX}NAMESPACES",
-                code="UnwatchedNamespace",
-            )
+    def _check_watched(self) -> Self:
+        """Reject unwatched namespaces, whose gateways and verdicts would not be updated."""
+        for field in ("gateway_namespaces", "verdict_namespaces"):
+            if self.namespaces and (unwatched := set(getattr(self, field)) - set(self.namespaces)):
+                raise InvalidSettingError(
+                    f"{PREFIX}{field.upper()}: {min(unwatched)} is not watched; add it to"
+                    f" {PREFIX}NAMESPACES",
+                    code="UnwatchedNamespace",
+                )
         return self
 
     @model_validator(mode="after")

@@ -53,6 +53,7 @@ def record_promotion(
         at=at,
         policy_digest=policy_digest,
         replaced=(before.stable.digest or before.stable.name) if before.stable else "",
+        replaced_uri=before.stable.uri if before.stable else "",
         steps=len(plan),
         manual_steps=tuple(index for index, step in enumerate(plan) if _waits_for_user(step)),
         gates=tuple(

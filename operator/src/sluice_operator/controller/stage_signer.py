@@ -162,7 +162,10 @@ class StageSigner:
         shown = dict((run or {}).get("status") or {})
         if run is None or shown.get("endedAt") != format_micro_timestamp(attempt.ended_at):
             return False
-        findings = judge_attempt(standing, RunStatus.model_validate(shown))
+        record = RunStatus.model_validate(shown)
+        if record.promotion and not record.promotion.policy_digest:  # it predates the policy
+            record = record.model_copy(update={"promotion": None})
+        findings = judge_attempt(standing, record)
         if findings is None:
             return True
         # Without a key, the earlier statement is removed, because it may no longer be true.

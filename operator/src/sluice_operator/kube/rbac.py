@@ -48,6 +48,9 @@ GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
 POD_TEMPLATE = Kind(group="", version="v1", kind="PodTemplate", plural="podtemplates")
 STREAM_TEMPLATE = "sluice-streams"
 SERVER_TEMPLATE = "sluice-model-server"
+VERDICT_SECRET = "sluice-verdict-tokens"  # noqa: S105 - a name
+REPLICA_SET = Kind(group="apps", version="v1", kind="ReplicaSet", plural="replicasets")
+CANARY = Kind(group="flagger.app", version="v1beta1", kind="Canary", plural="canaries")
 SERVER_KINDS = (SERVICE, CONFIG_MAP, DEPLOYMENT, DISRUPTION_BUDGET)
 """The kinds that only the Kubernetes backend writes."""
 
@@ -144,6 +147,13 @@ def build_server_rules() -> list[Plain]:
     written = (Permission(kind=kind, verbs=MANAGE) for kind in SERVER_KINDS)
     watched = (Permission(kind=kind, verbs=WATCH) for kind in (POD_TEMPLATE, POD))
     return list(build_rules((*written, *watched)))
+
+
+def build_verdict_rules() -> list[Plain]:
+    """Return the rules for a namespace whose verdicts the operator serves."""
+    kinds = SECRET, DEPLOYMENT, REPLICA_SET, CANARY
+    secrets, *others = build_rules(Permission(kind=kind, verbs=("get",)) for kind in kinds)
+    return [secrets | {"resourceNames": [VERDICT_SECRET]}, *others]
 
 
 def _namespaces(permission: Permission, watched: tuple[str, ...], own: str) -> tuple[str, ...]:

@@ -53,6 +53,8 @@ class LocalEngineConfig:
     """The IP address of `port`."""
     label_port: int | None = None
     """The loopback port to which Envoy forwards labels and events."""
+    verdict_port: int | None = None
+    """The loopback port to which Envoy forwards requests for verdicts."""
 
     @property
     def is_exposed(self) -> bool:
@@ -246,4 +248,5 @@ def _envoy_layout(config: LocalEngineConfig, pool: PortPool) -> EnvoyLayout:
         folder=folder,
         host=config.host,
         label_port=config.label_port,
+        verdict_port=config.verdict_port,
     )

@@ -32,8 +32,8 @@ from sluice_operator.gateway.revision_routes import (
 
 LOOPBACK = "127.0.0.1"
 ROUTE_TABLE = "sluice"
-LABEL_CLUSTER = "sluice_labels"
-"""No revision can have this name, because it is not a DNS label."""
+LABEL_CLUSTER, VERDICT_CLUSTER = "sluice_labels", "sluice_verdicts"
+"""No revision can have these names, because they are not DNS labels."""
 STATS_FLUSH = "1s"
 """The maximum age of the histograms that latency gates read. Envoy's default is 5 seconds."""
 MAX_CONNECTIONS = 100_000
@@ -50,6 +50,10 @@ UNKNOWN_PATH = (
     " /v1/models/NAME:predict, and labels to /v1/labels; this port accepts only HTTP requests, not"
     " gRPC"
 )
+_VERDICT_ROUTE: Json = {
+    "match": {"path_separated_prefix": "/v1/verdicts"},
+    "route": {"cluster": VERDICT_CLUSTER},
+}
 _WATCHDOG = {"miss_timeout": "10s", "megamiss_timeout": "20s"}
 """By default, each thread wakes ten times per second, for counters that nothing reads."""
 
@@ -80,6 +84,8 @@ class EnvoyLayout:
     """The address of `port`. The admin port always uses loopback."""
     label_port: int | None = None
     """The loopback port of the server for labels and events."""
+    verdict_port: int | None = None
+    """The loopback port of the verdict endpoint, which runs beside that server."""
 
     @property
     def bootstrap(self) -> Path:
@@ -103,11 +109,10 @@ class EnvoyLayout:
 
 def build_bootstrap(layout: EnvoyLayout) -> Json:
     """Build the configuration that Envoy starts with."""
-    clusters = (
-        [build_cluster(LABEL_CLUSTER, LOOPBACK, layout.label_port, MAX_CONNECTIONS)]
-        if layout.label_port
-        else []
-    )
+    ports = {LABEL_CLUSTER: layout.label_port, VERDICT_CLUSTER: layout.verdict_port}
+    clusters = [
+        build_cluster(name, LOOPBACK, port, MAX_CONNECTIONS) for name, port in ports.items() if port
+    ]
     return {
         "node": {"id": "sluice", "cluster": "sluice"},
         "admin": {
@@ -156,6 +161,7 @@ def build_routes(
         build_direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
     )
     labels = [_label_route(path) for path in ("/v1/labels", "/v1/events")] if has_labels else []
+    labels += [_VERDICT_ROUTE] if has_labels else []
     rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
     host = {"name": ROUTE_TABLE, "domains": ["*"], "routes": rules}
     table = {

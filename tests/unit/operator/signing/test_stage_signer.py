@@ -162,9 +162,8 @@ def test_only_a_namespace_that_a_policy_names_as_a_stage_gets_statements(tmp_pat
     stage = Stage.at(tmp_path).govern(**policy)
     stage.install_key()
     shown = read_run(stage.deploy("v1").finish(), 1)["status"]
-    assert shown.keys() & {"statement", "statementError", "promotion"} == (
-        set() if policy else {"promotion"}
-    )
+    assert not shown.keys() & {"statement", "statementError"}
+    assert bool(shown["promotion"].get("policyDigest")) == (not policy)
 
 
 def test_nothing_is_signed_while_two_policies_match(stage):

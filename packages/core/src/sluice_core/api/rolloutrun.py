@@ -213,9 +213,11 @@ class PromotionRecord(StatusModel):
     at: Instant | None = None
     """Time of the promotion."""
     policy_digest: Word = ""
-    """Digest of the rollout policy."""
+    """Digest of the rollout policy. Empty without a GovernancePolicy."""
     replaced: Word = ""
     """Digest of the previous stable model, or its revision if it has none."""
+    replaced_uri: Annotated[str, Field(max_length=2048)] = ""
+    """URI of that model."""
     steps: Count = 0
     """Number of steps in the plan."""
     manual_steps: tuple[Count, ...] = Field(default=(), max_length=32)
@@ -254,7 +256,7 @@ class RunStatus(StatusModel):
     pages: tuple[JournalPage, ...] = Field(default=(), max_length=64)
     """Earlier journal pages, oldest first. A long record drops its oldest pages."""
     promotion: PromotionRecord | None = None
-    """Present if the candidate was promoted under a GovernancePolicy."""
+    """Present if the candidate was promoted."""
     statement: Annotated[str, Field(max_length=32_768)] | None = None
     """The signed result of the attempt as JSON, if the namespace is a stage."""
     statement_error: Text | None = None

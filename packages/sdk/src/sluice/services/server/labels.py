@@ -7,7 +7,7 @@ installation shows no sign of serving other clients.
 import hmac
 import re
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from email.message import Message
 from functools import partial
 from pathlib import Path
@@ -18,6 +18,7 @@ from sluice_ledger.server.auth import generate_token
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.local import serve_labels
 from sluice_ledger.url import open_ledger
+from sluice_operator.controller.verdict.endpoint import VerdictEndpoint
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_package.atomic_write import write_text_atomically
 
@@ -44,6 +45,14 @@ def run_label_server(home: Home, *, exposed: bool) -> Iterator[int]:
         serve_labels(ledger, partial(_authorize, home, exposed=exposed)) as port,
     ):
         yield port
+
+
+def run_verdict_server(home: Home, *, exposed: bool) -> AbstractContextManager[int]:
+    """Serve verdicts to the clients that may send labels, and yield the port."""
+    endpoint = VerdictEndpoint(
+        cluster=home.objects, authorize=lambda _, sent: _authorize(home, sent, exposed=exposed)
+    )
+    return endpoint.serve(("127.0.0.1", 0))
 
 
 def _authorize(home: Home, headers: Message, *, exposed: bool) -> None:

@@ -70,7 +70,7 @@ from sluice.services.installation.model_registry import (
 )
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.notifications import find_receivers_file
-from sluice.services.server.labels import run_label_server
+from sluice.services.server.labels import run_label_server, run_verdict_server
 from sluice.services.server.views import fill_on_resolve
 
 PROMETHEUS_SECONDS = 2.0
@@ -118,7 +118,10 @@ def serve(
         with (
             sign_regularly(home.root),
             run_label_server(home, exposed=place.is_exposed) as labels,
-            LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
+            run_verdict_server(home, exposed=place.is_exposed) as verdicts,
+            LocalEngine(
+                replace(place, label_port=labels, verdict_port=verdicts), runtime, resolve
+            ) as engine,
             _run_monitor(home, workspace, metrics_port) as metrics,
             follow_pending(home, workspace),
             enforce_retention(home),

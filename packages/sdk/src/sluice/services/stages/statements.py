@@ -126,8 +126,8 @@ def read_statement(rollouts: Rollouts, name: str, digest: str = "") -> StageStat
             )
         if is_current:
             return StageStatement.parse(shown["statement"])
-        if shown.get("promotion"):  # about to be signed, and newer than any other statement
-            break
+        if shown.get("promotion", {}).get("policyDigest"):
+            break  # about to be signed, and newer than any other statement
     raise SpecError(
         Text("{}: {}", name, _explain_absence(status, digest)), code="StatementNotFound"
     )

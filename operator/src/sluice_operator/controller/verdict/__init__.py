@@ -1,0 +1,1 @@
+"""The read-only endpoint from which other rollout controllers get a verdict."""
