@@ -36,7 +36,7 @@ from sluice_operator.controller.trade_off_approvals import assess_trade_off, tra
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.revision import build_revision, use_baseline
 from sluice_operator.rollout.status import Status
 
 RETENTION_RECHECK = timedelta(seconds=10)
@@ -107,6 +107,7 @@ class Clearances:
         policies = self._objects.list_policies(key)
         if not policies:
             return Governed()
+        spec = use_baseline(spec, status.stable)
         known = start_rebinding(last.status or GovernanceStatus(), spec, self._list_live(key))
         approvals, wanted = self.list_decisions(key, known), build_revision(status.deployment, spec)
         last_class = self.audit.find_risk_class(key) if self.audit else ""

@@ -10,6 +10,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.types import DesiredTraffic, Event, Observation
 
+from sluice_operator.rollout.revision import use_baseline
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
 from sluice_operator.rollout.rules.attempts import (
     deploy_first_model,
@@ -106,6 +107,7 @@ def decide(spec: Spec, status: Status, seen: Observation) -> Decision:
 
 def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     """Return the decision for a spec that `apply_defaults` has already completed."""
+    spec = use_baseline(spec, status.stable)
     updated = update_status(spec, status, seen)
     result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)

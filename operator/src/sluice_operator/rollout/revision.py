@@ -34,6 +34,13 @@ def use_revision(spec: Spec, revision: Revision) -> Spec:
     return spec.model_copy(update={"model": model})
 
 
+def use_baseline(spec: Spec, stable: Revision | None) -> Spec:
+    """Return the spec with `model.baseline` as its model, until there is a stable revision."""
+    if stable or spec.model.baseline is None:
+        return spec
+    return spec.model_copy(update={"model": spec.model.first})
+
+
 def run_name(deployment: str, attempt: int) -> str:
     """Return the name of an attempt's RolloutRun."""
     return f"{deployment}-{attempt}"

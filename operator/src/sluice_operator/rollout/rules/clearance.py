@@ -13,7 +13,7 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.types import DesiredTraffic, Event, Observation, Revision, Routes
 
 from sluice_operator.message import Message, get_code
-from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.revision import build_revision, use_baseline
 from sluice_operator.rollout.rules.actions import build_ignored_event
 from sluice_operator.rollout.rules.promotion import bake
 from sluice_operator.rollout.rules.result import (
@@ -68,9 +68,8 @@ def find_permitted_traffic(spec: Spec, status: Status, seen: Observation) -> Des
     }:
         return status.routing
     is_return = status.going_back or status.was_candidate_stable
-    is_cleared = (
-        candidate == build_revision(status.deployment, spec) and not seen.clearance.must_stop
-    )
+    wanted = build_revision(status.deployment, use_baseline(spec, status.stable))
+    is_cleared = candidate == wanted and not seen.clearance.must_stop
     if status.phase is not Phase.ROLLING_BACK and (is_return or is_cleared):
         return status.routing
     return replace(status, candidate=None, weight=0, mirror=0, pause=None, preview=None).routing

@@ -14,6 +14,7 @@ from sluice_core.api.access import Access
 from sluice_core.api.autoscaling import Autoscaling
 from sluice_core.api.backends import BackendType
 from sluice_core.api.base import ApiModel
+from sluice_core.api.baseline import Baseline
 from sluice_core.api.compatibility import Compatibility
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.gate import (
@@ -37,7 +38,7 @@ from sluice_core.api.outputs import Outputs
 from sluice_core.api.recording import Recording
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
-from sluice_core.api.server import Server, get_model_uri, is_server_uri
+from sluice_core.api.server import Server, ServerRequest, get_model_uri, is_server_uri
 from sluice_core.api.stream import Stream
 
 __all__ = [
@@ -177,6 +178,10 @@ class Model(Server):
     """`true` confirms that `url` or `image` may get copies of requests, which repeat their side
     effects and their cost.
     """
+    baseline: Baseline | None = Field(default=None, repr=False)
+    """The version of your server that serves today. A deployment without a stable revision starts
+    with it, and then judges `version` against it.
+    """
     set_champion: bool | None = Field(default=None, repr=False)
     """`false` stops this deployment from moving the `champion` alias, for example in staging."""
 
@@ -186,6 +191,18 @@ class Model(Server):
         if self.version is None:
             return None
         return Server.model_construct(**{name: getattr(self, name) for name in Server.model_fields})
+
+    @property
+    def first(self) -> "Model":
+        """The model with which a new deployment starts: the baseline, or else this one."""
+        if self.baseline is None:
+            return self
+        fields, path = self.baseline.model_dump(exclude={"server_path"}), self.baseline.server_path
+        if self.request or path:
+            request = self.request or ServerRequest()
+            fields["request"] = request.model_copy(update={"server_path": path})
+        digest = self.digest and (self.baseline.image or "").partition("@")[2]
+        return self.model_copy(update=fields | {"uri": get_model_uri(fields), "digest": digest})
 
 
 class MirrorStep(ApiModel):

@@ -30,7 +30,8 @@ def _list_paths(section: str, names: str) -> list[str]:
 _PATHS = {
     Influence.MODEL: _list_paths(
         "model", "uri digest requirements version url image port request response objective sample"
-    ),
+    )
+    + _list_paths("model", "baseline"),
     Influence.RESPONSE: [
         *_list_paths("", "backend outputs fallback governance.featureSources"),
         *_list_paths("stream", "brokers secretName input output rejected log idField subjectField"),
