@@ -17,6 +17,9 @@ DOMAIN_HEADER = "x-sluice-domain"
 """Selects the virtual host in one lookup. It is the Model name, with `~` before a revision hash."""
 SERVER_API = "~server"
 """The domain of paths such as `/v2/repository`, which act on every model of a server."""
+HOST_PREFIX = "~host."
+"""Precedes the first label of the host name, in the domain of a request that names no model."""
+_LABEL = "^([A-Za-z0-9-]+)"
 _REVISION = "^(.+)-([0-9a-f]{8})$"
 _MODEL = "request.headers['seldon-model']"
 _FIND_MODEL = (
@@ -34,6 +37,8 @@ _FIND_DOMAIN = (
     " && !request.url_path.matches('^/v2/(models|pipelines|health|docs)(/|$)')"
     f" ? '{SERVER_API}'"
     rf" : {_MODEL}.matches('{_REVISION}') ? re.extract({_MODEL}, '{_REVISION}', r'\1~\2')"
+    f" : {_MODEL} == '~none' && has(request.host) && request.host.matches('{_LABEL}')"
+    rf" ? re.extract(request.host, '{_LABEL}', r'{HOST_PREFIX}\1')"
     f" : {_MODEL}"
 )
 

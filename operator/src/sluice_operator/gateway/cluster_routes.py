@@ -7,7 +7,12 @@ from http import HTTPStatus
 from sluice_core.types import Routes
 
 from sluice_operator.gateway.access import protect_route
-from sluice_operator.gateway.cluster_names import DOMAIN_HEADER, SERVER_API, list_domains
+from sluice_operator.gateway.cluster_names import (
+    DOMAIN_HEADER,
+    HOST_PREFIX,
+    SERVER_API,
+    list_domains,
+)
 from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.gateway.fallback import GATEWAY_HEADERS
 from sluice_operator.gateway.paths import REWRITE
@@ -18,7 +23,8 @@ from sluice_operator.gateway.revision_routes import (
     ROUTE_HEADER,
     build_direct_response,
 )
-from sluice_operator.gateway.upstreams import Upstreams, build_upstream_host
+from sluice_operator.gateway.server_routes import ServerPaths, ServerRoutes
+from sluice_operator.gateway.upstreams import Upstreams, build_package_routes, build_upstream_host
 from sluice_operator.gateway.users import (
     PIN_PREFIX,
     UserSplit,
@@ -101,11 +107,13 @@ class HostSettings:
     """Set while the deployment has objects on the Kubernetes backend."""
     is_direct: bool = field(default=False, compare=False)
     """Whether requests go to `upstreams` instead of Seldon."""
+    paths: ServerPaths | None = field(default=None, compare=False)
+    """Set while the requests go to the user's own servers."""
 
     @property
     def traffic(self) -> tuple[object, ...]:
         """The settings that change during a rollout."""
-        return self.split, self.preview, self.upstreams, self.is_direct
+        return self.split, self.preview, self.upstreams, self.is_direct, self.paths
 
 
 def build_plain_routes() -> Json:
@@ -149,9 +157,19 @@ def _build_direct_host(name: str, one: HostSettings) -> Json:
     filters = one.answers | build_local_config(split, ROUTE_HEADER)
     filters |= build_route_config(one.preview, one.policy)
     domains = list_domains(name, has_entry=one.has_entry)
-    return build_upstream_host(name, domains, routes, one.preview) | {
-        "typed_per_filter_config": filters
-    }
+    if one.paths is None:
+        rules = build_package_routes(name, routes, one.preview)
+        return build_upstream_host(name, domains, rules) | {"typed_per_filter_config": filters}
+    server = ServerRoutes(
+        deployment=name, paths=one.paths, routes=routes, testers=one.preview, filters=filters
+    )
+    own_host = {"safe_regex": {"regex": f"(?i){name}([.:][!-~]*)?"}}
+    rules = [
+        *server.build_for_prefix(),
+        *server.build_for_host({"name": ":authority", "string_match": own_host}),
+        *server.build_others({"prefix": "/"}),
+    ]
+    return build_upstream_host(name, [*domains, HOST_PREFIX + name], rules)
 
 
 def _build_seldon_host(name: str, one: HostSettings) -> Json:

@@ -148,17 +148,29 @@ end
 -- The request
 
 -- Returns the path after the rewrite of paths.py, which the router applies only to the first try.
-local function rewrite_path(headers)
+-- `server` is set on the routes for the predictions of a user's own server; see server_routes.py.
+local function rewrite_path(headers, server)
   local path, query = (headers:get(":path") or ""):match("^([^?]*)(.*)")
+  if server then return server.path, query end
   local name = path:match("^/v1/models/([%w_-]+):predict$")
     or path:match("^/v2/models/([%w_-]+)/invocations$")
   return name and "/v2/models/" .. name .. "/infer" or path, query
 end
 
-local function can_repeat(headers)
+local function can_repeat(headers, server)
   local length = tonumber(headers:get("content-length") or "")
   local is_inference = headers:get(":method") == "POST" and rewrite_path(headers):sub(-6) == "/infer"
-  return is_inference and length and length > 0 and length <= MAX_BODY_BYTES
+  return (server or is_inference) and length and length > 0 and length <= MAX_BODY_BYTES
+end
+
+-- Any header can matter to a user's own server. The route removes these only from the first try.
+local function copy_headers(headers)
+  local kept = {}
+  for name, value in pairs(headers) do
+    kept[name] = kept[name] and kept[name] .. (name == "cookie" and "; " or ",") .. value or value
+  end
+  kept["origin"], kept["seldon-model"], kept["x-sluice-mirror"] = nil, nil, nil
+  return kept
 end
 
 local function format_deadline(handle, timeout_ms)
@@ -169,15 +181,17 @@ function envoy_on_request(handle)
   local outputs = handle:filterContext():get("outputs")
   local fallback = handle:filterContext():get("fallback")
   if outputs then handle:headers():replace("x-sluice-outputs", outputs) end
-  if not (fallback and can_repeat(handle:headers())) then return end
+  local server = fallback and handle:filterContext():get("server")
+  if not (fallback and can_repeat(handle:headers(), server)) then return end
   if handle:headers():get("x-sluice-fallback") then return end -- a tester; see preview.lua
 
   local buffer = handle:body(true)
   local body = buffer:getBytes(0, buffer:length())
   local is_binary = body:find("\0", 1, true) ~= nil -- metadata would be truncated at a NUL
-  local headers, kept = handle:headers(), {}
+  local headers = handle:headers()
+  local kept = server and copy_headers(headers) or {}
   for _, name in ipairs(REQUEST_HEADERS) do kept[name] = headers:get(name) end
-  kept[":path"] = table.concat({rewrite_path(headers)})
+  kept[":path"] = table.concat({rewrite_path(headers, server)})
   handle:streamInfo():dynamicMetadata():set(NAMESPACE, "request", {
     headers = kept,
     body = is_binary and handle:base64Escape(body) or body,
@@ -211,18 +225,20 @@ end
 local function find_answer(handle, request, reason, failed)
   local deployment = handle:filterContext():get("deployment")
   local fallback = handle:filterContext():get("fallback")
-  local timeout_ms = fallback.timeout_ms or TIMEOUT_MS
+  local server = handle:filterContext():get("server")
+  local timeout_ms = fallback.timeout_ms or server and server.timeout_ms or TIMEOUT_MS
   if request.is_binary then request.body = handle:base64Decode(request.body) end
   request.headers["x-sluice-fallback"] = reason
   for _, revision in ipairs(fallback.revisions) do
     if revision.name ~= failed then
-      request.headers["seldon-model"] = revision.name
+      if not server then request.headers["seldon-model"] = revision.name end
       -- lets a server with a backlog skip requests that have timed out
       request.headers["x-sluice-deadline"] = format_deadline(handle, timeout_ms)
       -- raises while Envoy does not know the cluster yet
       local was_sent, headers, body = pcall(
-        handle.httpCall, handle, revision.cluster, request.headers, request.body, timeout_ms)
-      if was_sent and headers[":status"] == "200" and body then
+        handle.httpCall, handle, revision.cluster, request.headers, request.body,
+        {timeout_ms = timeout_ms, return_duplicate_headers = server ~= nil, send_xff = not server})
+      if was_sent and headers[":status"]:find("^2") and body then
         return revision.name, headers, body
       end
     end
@@ -240,11 +256,24 @@ local function count(handle, reason, source)
   handle:stats():counter(name):inc()
 end
 
+local function replace_all_headers(headers, others)
+  local names = {}
+  for name in pairs(headers) do names[#names + 1] = name end
+  for _, name in ipairs(names) do headers:remove(name) end
+  for name, values in pairs(others) do
+    for _, value in ipairs(type(values) == "table" and values or {values}) do
+      headers:add(name, value)
+    end
+  end
+end
+
 function envoy_on_response(handle)
   local reason = find_reason(handle:headers())
   local kept = reason and handle:streamInfo():dynamicMetadata():get(NAMESPACE)
-  -- a client that is pinned to a removed revision must receive the error
-  if not kept or (reason == "unavailable" and kept.request.is_sticky) then return end
+  if not kept then return end
+  local server = handle:filterContext():get("server")
+  -- a client must receive its own server's 404, and that of a removed revision to which it is pinned
+  if reason == "unavailable" and (server or kept.request.is_sticky) then return end
 
   local failed = find_failed_revision(handle:headers())
   handle:body(true) -- buffers the whole body, so that it can be replaced
@@ -254,9 +283,13 @@ function envoy_on_response(handle)
 
   handle:body(true):setBytes(body)
   local headers = handle:headers()
-  for _, name in ipairs(RESPONSE_HEADERS) do
-    local value = answer_headers[name]
-    if value then headers:replace(name, value) else headers:remove(name) end
+  if server then
+    replace_all_headers(headers, answer_headers)
+  else
+    for _, name in ipairs(RESPONSE_HEADERS) do
+      local value = answer_headers[name]
+      if value then headers:replace(name, value) else headers:remove(name) end
+    end
   end
   headers:replace("content-length", #body)
   headers:remove("transfer-encoding")

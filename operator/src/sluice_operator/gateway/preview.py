@@ -15,7 +15,7 @@ from sluice_operator.gateway.envoy_api import Json, build_typed
 from sluice_operator.gateway.policy import ADDRESS_CLAIMS, AccessPolicy, lower_address
 from sluice_operator.rollout.status import OPEN_STAGES
 
-FILTER = "sluice.preview"
+FILTER, SERVER_FILTER = "sluice.preview", "sluice.server"
 IS_TESTER: Json = {"filter": FILTER, "path": [{"key": "is_tester"}], "value": {"bool_match": True}}
 """Matches the requests of testers in a local route. Unlike a header, clients cannot send it."""
 _LUA = "envoy.extensions.filters.http.lua.v3"
@@ -53,12 +53,19 @@ def build_routing_filters() -> list[Json]:
     with that header, so testers see the candidate's failures and do not count as users.
     """
     strip_headers, fall_back = fallback.build_filters()
-    script = files("sluice_operator.gateway").joinpath("preview.lua").read_text(encoding="utf-8")
-    lua = build_typed(
-        f"{_LUA}.Lua", source_codes={FILTER: {"inline_string": script}}, clear_route_cache=False
+    server, preview = (
+        _build_script(SERVER_FILTER, "server.lua"),
+        _build_script(FILTER, "preview.lua"),
     )
-    preview = {"name": FILTER, "disabled": True, "typed_config": lua}
-    return [strip_headers, preview, fall_back, users.build_filter()]
+    return [strip_headers, server, preview, fall_back, users.build_filter()]
+
+
+def _build_script(name: str, file: str) -> Json:
+    script = files("sluice_operator.gateway").joinpath(file).read_text(encoding="utf-8")
+    lua = build_typed(
+        f"{_LUA}.Lua", source_codes={name: {"inline_string": script}}, clear_route_cache=False
+    )
+    return {"name": name, "disabled": True, "typed_config": lua}
 
 
 def build_route_config(

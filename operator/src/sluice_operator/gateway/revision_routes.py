@@ -27,13 +27,19 @@ server is closing loses a request."""
 UPSTREAM_DURATION = "5s"
 """A Service picks a Pod per connection, so new and leaving Pods take effect within this time."""
 _REMOVED = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
+_PACKAGE_OPTIONS: Json = {"timeout": REQUEST_TIMEOUT, **REWRITE}
 
 
 def build_revision_routes(
-    deployment: str, match: Json, wanted: Routes, testers: PreviewSettings | None
+    deployment: str,
+    match: Json,
+    wanted: Routes,
+    testers: PreviewSettings | None,
+    options: Json = _PACKAGE_OPTIONS,
 ) -> list[Json]:
     """Build the routes for the requests of one deployment, in the order in which they apply."""
-    return [*_preview_routes(match, testers), *_deployment_routes(deployment, match, wanted)]
+    rules = (*_preview_routes(match, testers), *_deployment_routes(deployment, match, wanted))
+    return [one | {"route": one["route"] | options} if "route" in one else one for one in rules]
 
 
 def build_revision_clusters(revision: str, host: str, port: int, connections: int) -> list[Json]:
@@ -92,13 +98,14 @@ def _weighted_route(match: Json, wanted: Routes) -> Json:
 def _route_options(wanted: Routes) -> Json:
     """Return route options without retries, which would hide the errors that gates measure."""
     copies = [_mirror_policy(name, percent) for name, percent in sorted(wanted.mirror.items())]
-    return {"timeout": REQUEST_TIMEOUT, "request_mirror_policies": copies, **REWRITE}
+    return {"request_mirror_policies": copies}
 
 
 def _mirror_policy(revision: str, percent: int) -> Json:
     return {
         "cluster": revision,
         "runtime_fraction": {"default_value": {"numerator": percent, "denominator": "HUNDRED"}},
+        "disable_shadow_host_suffix_append": True,
         "request_headers_mutations": [{"append": build_header(MIRROR_HEADER, "1")}],
     }
 

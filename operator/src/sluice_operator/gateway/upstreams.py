@@ -84,10 +84,10 @@ def build_upstream_clusters(upstreams: Upstreams) -> list[Json]:
     ]
 
 
-def build_upstream_host(
-    deployment: str, domains: list[str], routes: Routes, testers: PreviewSettings | None
-) -> Json:
-    """Build a virtual host that splits the traffic itself."""
+def build_package_routes(
+    deployment: str, routes: Routes, testers: PreviewSettings | None
+) -> list[Json]:
+    """Build the routes of a deployment whose revisions are packages."""
     rules = build_revision_routes(deployment, {"prefix": "/"}, routes, testers)
     if routes.mirror:
         size = {"name": "content-length", "range_match": {"start": 0, "end": MAX_SMALL_BYTES + 1}}
@@ -96,6 +96,11 @@ def build_upstream_host(
             *build_revision_routes(deployment, {"prefix": "/", "headers": [size]}, routes, testers),
             *build_revision_routes(deployment, {"prefix": "/"}, large, testers),
         ]
+    return rules
+
+
+def build_upstream_host(deployment: str, domains: list[str], rules: list[Json]) -> Json:
+    """Build a virtual host that splits the traffic itself."""
     return {
         "name": deployment,
         "domains": domains,

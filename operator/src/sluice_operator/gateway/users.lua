@@ -301,7 +301,7 @@ function envoy_on_request(handle)
     request.user = hash(plan.salt .. key)
     request.role = assign(handle, plan, state, request.user)
   end
-  if not is_inference(headers) then return end
+  if not (is_inference(headers) or context:get("server")) then return end
   if is_sticky and plan.is_split then count(handle, plan.rollout, "sticky") end
   if not state then return end
   if plan.is_split then request.started = start_request(handle, state) end

@@ -10,6 +10,7 @@ from sluice_core.types import Routes
 
 from sluice_operator.gateway.fallback import format_cluster_name
 from sluice_operator.gateway.revision_routes import PREVIEW_ROUTE
+from sluice_operator.gateway.server_routes import OTHER_ROUTE
 from sluice_operator.local.free_ports import LOOPBACK
 
 PREFIX = "/v2/models/"
@@ -24,16 +25,15 @@ def parse_routes(dump: Json) -> dict[str, Routes]:
     """
     rules: dict[str, list[Json]] = {}
     for rule in _list_routes(dump):
-        if "route" in rule and rule.get("name") != PREVIEW_ROUTE:  # not a direct response
-            path = rule["match"].get("path_separated_prefix", "")
-            rules.setdefault(parse_deployment(path), []).append(rule["route"])
+        if "route" in rule and rule.get("name") not in {PREVIEW_ROUTE, OTHER_ROUTE}:
+            rules.setdefault(_find_deployment(rule), []).append(rule["route"])
     return {name: _merge_actions(actions) for name, actions in rules.items() if name}
 
 
 def parse_previews(dump: Json) -> frozenset[str]:
     """Parse the deployments with a route for testers from a dump of `dynamic_route_configs`."""
-    matches = (rule["match"] for rule in _list_routes(dump) if rule.get("name") == PREVIEW_ROUTE)
-    return frozenset(parse_deployment(one.get("path_separated_prefix", "")) for one in matches)
+    rules = (rule for rule in _list_routes(dump) if rule.get("name") == PREVIEW_ROUTE)
+    return frozenset(map(_find_deployment, rules))
 
 
 def parse_clusters(dump: Json) -> frozenset[str]:
@@ -50,7 +50,13 @@ def parse_deployment(prefix: str) -> str:
     """Return the deployment for a path prefix, or "" if it is not a model path."""
     if not prefix.startswith(PREFIX):
         return ""
-    return prefix.removeprefix(PREFIX).strip("/")
+    return prefix.removeprefix(PREFIX).partition("/")[0]
+
+
+def _find_deployment(rule: Json) -> str:
+    """A server's own path may name any model, so only the rewritten path identifies it."""
+    path = rule["route"].get("prefix_rewrite") or rule["match"].get("path_separated_prefix", "")
+    return parse_deployment(path)
 
 
 def _list_routes(dump: Json) -> Iterable[Json]:

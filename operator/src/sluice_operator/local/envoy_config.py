@@ -29,6 +29,7 @@ from sluice_operator.gateway.revision_routes import (
     build_revision_clusters,
     build_revision_routes,
 )
+from sluice_operator.gateway.server_routes import ServerPaths, ServerRoutes
 
 LOOPBACK = "127.0.0.1"
 ROUTE_TABLE = "sluice"
@@ -39,7 +40,7 @@ STATS_FLUSH = "1s"
 MAX_CONNECTIONS = 100_000
 ADMIN_PATHS = r"/(ready|config_dump|stats|stats/prometheus)(\?.*)?"
 """Only read-only paths, because any web page in the user's browser can post to a local port."""
-LOCAL_ORIGIN = r"https?://(localhost|127\.0\.0\.1|\[::1\])(:\d+)?"
+LOCAL_ORIGIN = r"https?://(([a-z0-9-]+\.)?localhost|127\.0\.0\.1|\[::1\])(:\d+)?"
 FOREIGN_PAGE = "web pages of other sites can use only deployments that require a token"
 UNKNOWN_MODEL = (
     "no model with this name is served here; deploy one with `sluice apply`, or wait a moment after"
@@ -47,8 +48,8 @@ UNKNOWN_MODEL = (
 )
 UNKNOWN_PATH = (
     "unknown path; send requests to /v2/models/NAME/infer, /v2/models/NAME/invocations or"
-    " /v1/models/NAME:predict, and labels to /v1/labels; this port accepts only HTTP requests, not"
-    " gRPC"
+    " /v1/models/NAME:predict, those for your own server to /v2/models/NAME/server/PATH, and labels"
+    " to /v1/labels; this port accepts only HTTP requests, not gRPC"
 )
 _VERDICT_ROUTE: Json = {
     "match": {"path_separated_prefix": "/v1/verdicts"},
@@ -71,6 +72,8 @@ class GatewaySettings:
     """Filled in by the engine while there is a candidate."""
     preview: PreviewSettings | None = None
     """Filled in by the engine while testers may reach the candidate."""
+    paths: ServerPaths | None = None
+    """Filled in by the engine while the requests go to the user's own servers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,14 +150,19 @@ def build_routes(
     """Build the route table, with error responses for requests that no revision can serve."""
     protected: list[Json] = []
     unprotected: list[Json] = []
+    own_hosts: list[Json] = []
     for name in sorted(deployments):
-        policy = settings[name].access if settings else None
-        testers = settings[name].preview if settings else None
-        (protected if policy and not policy.anonymous else unprotected).extend(
-            _add_filters(rule, name, settings[name]) if settings else rule
-            for match in _match_deployment(name)
-            for rule in build_revision_routes(name, match, deployments[name], testers)
+        own = settings[name] if settings else GatewaySettings()
+        by_path, by_host = (
+            [access.protect_route(rule, name, own.access) for rule in rules]
+            for rules in _build_deployment_routes(name, deployments[name], own)
         )
+        needs_token = own.access and not own.access.anonymous
+        (protected if needs_token else unprotected).extend(by_path)
+        if by_host:
+            domains = [f"{name}.localhost", f"{name}.localhost:*"]
+            rules = by_host if needs_token else [*_refuse_foreign_pages(), *by_host]
+            own_hosts.append({"name": domains[0], "domains": domains, "routes": rules})
     any_model = {"safe_regex": {"regex": f"/v2/models/.+|{KSERVE_PATH}"}}
     unknown = (
         build_direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
@@ -167,7 +175,7 @@ def build_routes(
     table = {
         "@type": "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
         "name": ROUTE_TABLE,
-        "virtual_hosts": [host],
+        "virtual_hosts": [host, *own_hosts],
     }
     return _resources([table])
 
@@ -210,15 +218,28 @@ def _refuse_foreign_pages() -> list[Json]:
     ]
 
 
-def _add_filters(rule: Json, deployment: str, settings: GatewaySettings) -> Json:
+def _build_deployment_routes(
+    deployment: str, routes: Routes, settings: GatewaySettings
+) -> tuple[list[Json], list[Json]]:
+    """Return the routes on the shared host, and those on the host name of a server."""
     configs = fallback.build_route_config(
         deployment, settings.fallback, settings.outputs, settings.fallback_revisions
     )
     configs |= users.build_local_config(settings.split, ROUTE_HEADER)
     configs |= preview.build_route_config(settings.preview, settings.access)
-    return access.protect_route(
-        {**rule, "typed_per_filter_config": configs}, deployment, settings.access
+    matches, testers = _match_deployment(deployment), settings.preview
+    if settings.paths is None:
+        return [
+            rule | {"typed_per_filter_config": configs}
+            for match in matches
+            for rule in build_revision_routes(deployment, match, routes, testers)
+        ], []
+    server = ServerRoutes(
+        deployment=deployment, paths=settings.paths, routes=routes, testers=testers, filters=configs
     )
+    by_prefix = server.build_for_prefix()
+    to_relay = [rule for match in matches for rule in server.build_others(match)]
+    return by_prefix + to_relay, by_prefix + server.build_for_host()
 
 
 def _listener(layout: EnvoyLayout) -> Json:

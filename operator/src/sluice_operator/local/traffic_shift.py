@@ -18,6 +18,7 @@ from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_operator.gateway.fallback import list_revisions
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import find_preview
+from sluice_operator.gateway.server_routes import find_paths
 from sluice_operator.gateway.traffic import (
     interim_routes,
     is_routed,
@@ -31,7 +32,7 @@ from sluice_operator.local.model_servers import ModelServers, RunningServer, sec
 
 DRAIN_SECONDS = 0.5
 MAX_DRAIN_SECONDS = 20.0
-"""Longer than any request may take."""
+"""Longer than any request to a package may take."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +45,8 @@ class DrainingRevision:
     """The number of in-flight requests."""
     unrouted_seconds: float
     """The time since Envoy first reported no route to the revision, or 0 if it has not yet."""
+    extra_seconds: float = 0
+    """The timeout of a server, whose requests may take longer than those of a package."""
 
 
 def desired_revisions(wanted: Mapping[str, DesiredTraffic]) -> dict[str, tuple[str, Revision]]:
@@ -59,7 +62,8 @@ def can_stop(departure: DrainingRevision) -> bool:
     """Return whether a revision can be stopped without failing a request."""
     if departure.routed or departure.unrouted_seconds < DRAIN_SECONDS:
         return False
-    return departure.active == 0 or departure.unrouted_seconds > MAX_DRAIN_SECONDS
+    limit = MAX_DRAIN_SECONDS + departure.extra_seconds
+    return departure.active == 0 or departure.unrouted_seconds > limit
 
 
 class TrafficShifter:
@@ -182,6 +186,7 @@ class TrafficShifter:
                     name, self._desired[name], routes[name], self._instances.get(name, "")
                 ),
                 preview=find_preview(self._desired[name]),
+                paths=find_paths(self._desired[name], routes[name]),
             )
             for name, one in settings.items()
         }
@@ -230,10 +235,12 @@ class TrafficShifter:
             routed = is_routed(name, self._envoy.admin.routes().values())
             if not routed and member.unrouted_at is None:
                 member.unrouted_at = time.monotonic()
+            server = member.server.revision.server
             departure = DrainingRevision(
                 routed=routed,
                 active=self._envoy.admin.active_requests(name),
                 unrouted_seconds=seconds_since(member.unrouted_at),
+                extra_seconds=server.request.timeout_seconds if server and server.request else 0,
             )
             if can_stop(departure):
                 self._model_servers.stop(name)

@@ -27,6 +27,7 @@ from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
 from sluice_operator.gateway.fallback import build_route_config, read_revisions
 from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
 from sluice_operator.gateway.preview import read_preview
+from sluice_operator.gateway.server_routes import read_paths
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache
@@ -124,7 +125,8 @@ class HostReader:
         preview = read_preview(body.get("status") or {}) if split else None
         is_direct = bool(upstreams and upstreams.weights) or not (self.has_seldon or entry)
         secret = self._secrets.get(_find_secret(body))
-        basis = fields, revisions, split, preview, owner, secret, upstreams, is_direct
+        paths = read_paths(body.get("status") or {}, upstreams.routes) if upstreams else None
+        basis = fields, revisions, split, preview, owner, secret, upstreams, is_direct, paths
         if (known := self._built.get(name)) and known[0] == basis:
             return known
         policy = resolve_policy(body, None, self._read_tokens)
@@ -142,6 +144,7 @@ class HostReader:
             preview=preview,
             upstreams=upstreams,
             is_direct=is_direct,
+            paths=paths,
         )
         return basis, host
 

@@ -1,0 +1,23 @@
+-- Adapts the requests and responses of a relay. It runs only on the routes of server_routes.py.
+
+function envoy_on_request(handle)
+  local headers = handle:headers()
+  -- The header is gone if the deployment has spec.access. Clients send API tokens to others too.
+  if (headers:get("authorization") or ""):find("sluice_[%w.-]+_%x+_%x+") then
+    headers:remove("authorization")
+  end
+  -- A local relay rejects `Origin`, so that web pages cannot bypass the gateway.
+  local origin = headers:get("origin")
+  headers:remove("x-sluice-origin")
+  if origin then headers:add("x-sluice-origin", origin) end
+end
+
+-- The relay reports an unreadable response as 502, for the gates and the fallback, which have seen
+-- it by now. The client gets the server's own status.
+function envoy_on_response(handle)
+  local headers = handle:headers()
+  local status = headers:get("x-sluice-status")
+  if not status then return end
+  headers:remove("x-sluice-status")
+  if status:find("^[2-5]%d%d$") then headers:replace(":status", status) end
+end

@@ -1,0 +1,130 @@
+"""The routes of a deployment whose revisions are relays to the user's own servers.
+
+Predictions use the routes of a package. Every other request goes to one revision, through the
+cluster that no gate reads. No user's path becomes a regular expression, because Envoy rejects the
+routes of all deployments if one expression is too long.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from sluice_core.api.server import BASE_PATH, ServerRequest
+from sluice_core.types import DesiredTraffic, Routes
+
+from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.fallback import format_cluster_name
+from sluice_operator.gateway.preview import SERVER_FILTER, PreviewSettings
+from sluice_operator.gateway.revision_routes import (
+    MIRROR_HEADER,
+    build_revision_routes,
+)
+
+OTHER_ROUTE = "other"
+"""The name of the routes for requests that are not predictions."""
+TIMEOUT_MARGIN_SECONDS = 1
+"""The relay times out first, so that it can report the cause."""
+_IS_POST = {"name": ":method", "string_match": {"exact": "POST"}}
+_ADAPTER = {
+    SERVER_FILTER: build_typed(
+        "envoy.extensions.filters.http.lua.v3.LuaPerRoute", name=SERVER_FILTER
+    )
+}
+_REMOVED = {"request_headers_to_remove": [MIRROR_HEADER, "origin", "seldon-model"]}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerPaths:
+    """How the gateway divides the paths of a server."""
+
+    predictions: str
+    serving: str
+    """The revision for all other paths: stable, unless the candidate has all traffic."""
+    timeout_seconds: int
+
+
+def find_paths(desired: DesiredTraffic, routes: Routes) -> ServerPaths | None:
+    """Return the paths that match the routes being written, or None for a package."""
+    servers = {one.name: one.server for one in desired.revisions if one.server}
+    requests = {name: one.request or ServerRequest() for name, one in servers.items()}
+    return _choose_paths(requests, routes)
+
+
+def read_paths(status: Mapping[str, Any], routes: Routes) -> ServerPaths | None:
+    """Return the paths that match the routes, from the stored status of a ModelDeployment."""
+    revisions = (status.get(role) or {} for role in ("stable", "candidate", "previous"))
+    requests = {
+        one["name"]: ServerRequest.model_validate(one["server"].get("request", {}))
+        for one in revisions
+        if "server" in one
+    }
+    return _choose_paths(requests, routes)
+
+
+def _choose_paths(requests: Mapping[str, ServerRequest], routes: Routes) -> ServerPaths | None:
+    serving = next((name for name in requests if name in routes.weights or not routes.weights), "")
+    if not serving:
+        return None
+    seconds = max(one.timeout_seconds for one in requests.values()) + TIMEOUT_MARGIN_SECONDS
+    return ServerPaths(predictions=requests[serving].path, serving=serving, timeout_seconds=seconds)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerRoutes:
+    """Builds the routes of one deployment. The caller adds the access checks."""
+
+    deployment: str
+    paths: ServerPaths
+    routes: Routes
+    testers: PreviewSettings | None
+    filters: Json
+    """The settings of the scripts that run only for predictions."""
+
+    def build_for_prefix(self) -> list[Json]:
+        """Build the routes below `BASE_PATH`."""
+        others = self.build_others({"path_separated_prefix": self._base})
+        return [*self._build_predictions(self._base), *others]
+
+    def build_for_host(self, *headers: Json) -> list[Json]:
+        """Build the routes for requests that have these headers instead of the prefix."""
+        match = {"prefix": "/", "headers": list(headers)}
+        others = self.build_others(match, prefix_rewrite=f"{self._base}/")
+        return [*self._build_predictions("", *headers), *others]
+
+    def build_others(self, match: Json, **options: str) -> list[Json]:
+        """Build the route for requests that are neither split, mirrored nor counted."""
+        if not self.routes.weights:
+            return build_revision_routes(self.deployment, match, self.routes, None)
+        cluster = format_cluster_name(self.paths.serving)
+        rule = {
+            "name": OTHER_ROUTE,
+            "match": match,
+            "route": {"cluster": cluster, "timeout": self._timeout, **options},
+            "typed_per_filter_config": _ADAPTER,
+        }
+        return [rule | _REMOVED]
+
+    @property
+    def _base(self) -> str:
+        return BASE_PATH.format(deployment=self.deployment)
+
+    @property
+    def _timeout(self) -> str:
+        return f"{self.paths.timeout_seconds}s"
+
+    def _build_predictions(self, prefix: str, *headers: Json) -> Iterator[Json]:
+        """Accept the path with and without a trailing slash, or a server would redirect one."""
+        target = self._base + self.paths.predictions
+        context = {"server": {"path": target, "timeout_ms": self.paths.timeout_seconds * 1000}}
+        filters = _ADAPTER | {
+            name: one | {"filter_context": one["filter_context"] | context}
+            for name, one in self.filters.items()
+        }
+        options = {"timeout": self._timeout, "prefix_rewrite": target}
+        bare = prefix + self.paths.predictions.removesuffix("/")
+        for path in filter(None, (bare, f"{bare}/")):
+            match = {"path": path, "headers": [_IS_POST, *headers]}
+            rules = build_revision_routes(
+                self.deployment, match, self.routes, self.testers, options
+            )
+            yield from (rule | _REMOVED | {"typed_per_filter_config": filters} for rule in rules)
