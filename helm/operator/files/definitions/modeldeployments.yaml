@@ -324,6 +324,33 @@ spec:
                     description: '`true` confirms that `url` or `image` may get copies of requests, which
                       repeat their side effects and their cost.'
                     type: boolean
+                  baseline:
+                    description: The version of your server that serves today. A deployment without a
+                      stable revision starts with it, and then judges `version` against it.
+                    type: object
+                    required:
+                    - version
+                    properties:
+                      version:
+                        description: Your name for this version.
+                        type: string
+                        maxLength: 63
+                        pattern: ^[A-Za-z0-9][A-Za-z0-9._+-]*$
+                      url:
+                        description: Its base URL, if `model` has a `url`.
+                        type: string
+                        maxLength: 512
+                        pattern: ^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~:@+=,/-]*)?$
+                      image:
+                        description: Its image, if `model` has an `image`.
+                        type: string
+                        maxLength: 512
+                        pattern: ^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$
+                      serverPath:
+                        description: Its path for predictions, if that differs from `request.path`.
+                        type: string
+                        maxLength: 256
+                        pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                   setChampion:
                     description: '`false` stops this deployment from moving the `champion` alias, for
                       example in staging.'

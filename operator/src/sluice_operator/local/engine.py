@@ -111,6 +111,7 @@ class LocalEngine:
         """See `ServingEngine.observe`."""
         with self._lock:
             states = self._model_servers.states(name)
+            problems = self._model_servers.read_problems(r for r, s in states.items() if s.answered)
         ready = frozenset(revision for revision, state in states.items() if state.ready)
         failed = {revision: state.failed for revision, state in states.items() if state.failed}
         waiting = {r: state.pending_reason for r, state in states.items() if state.pending_reason}
@@ -131,6 +132,7 @@ class LocalEngine:
             starting=starting,
             routes=routes,
             error=error,
+            problems=problems,
         )
 
     def observe_preview(self, name: str) -> PreviewRoute:

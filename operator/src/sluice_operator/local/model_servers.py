@@ -2,7 +2,8 @@
 
 import shutil
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
 from sluice_package.segments import SegmentColumn, Segments
 from sluice_package.views import PackagedViews, build_request_contract
+from typing_extensions import override
 
 from sluice_operator.gateway.revision_routes import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
@@ -42,6 +44,8 @@ TIMEOUT_SECONDS = 1.0
 USER_TIMEOUT_SECONDS = 15.0
 """Envoy's timeout for client requests. A slower response never reaches the client."""
 MAX_REASON_LENGTH = 500
+PROBLEM_SECONDS = 0.2
+"""The timeout for reading a relay's latest failure, during which the controller waits."""
 
 
 def resolve_path(revision: Revision) -> Path:
@@ -246,18 +250,40 @@ class ModelServer:
 class Relay(ModelServer):
     """The relay to a user's own server. It sends the test request itself."""
 
+    @override
+    def health(self) -> Health:
+        """See `Program.health`. A relay stays ready while its server is down, but reports that."""
+        health = super().health()
+        with suppress(httpx.HTTPError, ValueError):
+            if health.ready and (found := self._explain_unready()).waiting:
+                return found
+        return health
+
+    def read_problem(self) -> str:
+        """Return the cause of the latest failed request. A rollback can precede the next check."""
+        with suppress(httpx.HTTPError, ValueError):
+            found = (
+                self._client.get(self._url, timeout=PROBLEM_SECONDS).json().get("parameters", {})
+            )
+            return str(found.get("waiting") or found.get("problem") or "")[:MAX_REASON_LENGTH]
+        return ""
+
+    @override
     def _find_model(self) -> Path | None:
         sample = self.revision.server and self.revision.server.sample
         if not sample:
             return None
         return self._config.resolve(Revision(name=f"{self.revision.name}'s sample", uri=sample))
 
+    @override
     def _find_credentials(self) -> Path | None:
         assert self.revision.server is not None
         return check_server(self.revision.server, self._config.folder)
 
+    @override
     def _read_interface(self) -> None:
-        self.interface = ModelInterface.model_validate(self._read_parameters().get("interface"))
+        text = self._read_parameters().get("interface", "")
+        self.interface = ModelInterface.model_validate_json(text)
 
 
 def check_server(server: Server, home: Path) -> Path | None:
@@ -412,6 +438,12 @@ class ModelServers:
         """Return the interface of a revision, once its server has passed a smoke test."""
         member = self._servers.get(name)
         return member.server.interface if member else None
+
+    def read_problems(self, names: Iterable[str]) -> dict[str, str]:
+        """Return the cause of the latest failure of each of these revisions that is a relay."""
+        servers = ((name, self._servers[name].server) for name in names)
+        found = {name: one.read_problem() for name, one in servers if isinstance(one, Relay)}
+        return {name: problem for name, problem in found.items() if problem}
 
     def ready(self) -> frozenset[str]:
         """Return the revisions that are ready."""

@@ -38,6 +38,7 @@ from sluice_operator.rollout.rules.rollback import (
     remove_when_deleted,
     roll_back_on_harm,
 )
+from sluice_operator.rollout.rules.servers import reject_incomparable_server
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
 from sluice_operator.rollout.rules.trade_offs import hold_on_trade_off
 from sluice_operator.rollout.standby import set_standby
@@ -57,6 +58,7 @@ RULES: tuple[Rule, ...] = (
     remove_when_deleted,
     finish_rollback,
     roll_back_on_harm,
+    reject_incomparable_server,
     require_clearance,
     apply_user_action,
     supersede_candidate,

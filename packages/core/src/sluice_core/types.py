@@ -210,6 +210,10 @@ class ServingStatus:
         default_factory=dict
     )
     """Revisions that are ready, but reject or fail nearly all requests."""
+    problems: Annotated[Mapping[str, str], Field(exclude_if=operator.not_)] = field(
+        default_factory=dict, repr=False
+    )
+    """The cause of each relay's latest failed request, if it is recent. For display only."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

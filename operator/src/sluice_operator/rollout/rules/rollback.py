@@ -88,9 +88,19 @@ def roll_back_on_harm(spec: Spec, status: Status, seen: Observation) -> RuleResu
     cause = _find_harm(spec, status, seen)
     if cause is None:
         return None
+    cause = _add_problem(cause, status, seen)
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, cause)
     return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
+
+
+def _add_problem(cause: str, status: Status, seen: Observation) -> str:
+    """Add what a relay knows about its server's failures, because it stops after the rollback."""
+    assert status.judged_revision is not None
+    problem = seen.serving.problems.get(status.judged_revision.name)
+    if not (problem and isinstance(cause, Message)):
+        return cause
+    return Message(cause.code, f"{cause}. Its latest failure: {problem}", **cause.params)
 
 
 def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:

@@ -28,6 +28,7 @@ CAUSES: Final = {
     "Reverted": ", because the spec names the stable model again",
     "Superseded": ", because the spec names another model",
     "NotCleared": ", because the governance policy no longer permits it",
+    "NotComparable": ", because it cannot be compared with the stable model",
     "RejectsRequests": ", because it rejected requests",
     "MetricsTimeout": ", because a gate received no data",
     "Inconclusive": ", because its gates reached no verdict in time",
