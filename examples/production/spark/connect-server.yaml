@@ -1,4 +1,4 @@
-# A Spark Connect server that starts executor Pods on demand. See docs/guides/spark.md.
+# A Spark Connect server that starts executor Pods on demand. See docs/guides/large-tables.md.
 # Apply it in the namespace of the pipeline steps, after you set the image and the storage class.
 apiVersion: v1
 kind: PersistentVolumeClaim
