@@ -68,12 +68,17 @@ def snippets(*languages: str) -> Iterator[Snippet]:
                 yield Snippet(page=page, line=line, language=found[1], text=found[2])
 
 
+def inline_code(page: Path) -> list[str]:
+    """The code spans of a page, outside its fenced blocks."""
+    return _CODE.findall(_FENCE.sub("", page.read_text(encoding="utf-8")))
+
+
 def commands(program: str) -> Iterator[tuple[str, str]]:
     """Every command line of a program that a page names, and where."""
     for page in pages():
         text = page.read_text(encoding="utf-8")
         lines = [line.strip() for found in _FENCE.finditer(text) for line in found[2].splitlines()]
-        named = [*lines, *_CODE.findall(_FENCE.sub("", text))]
+        named = [*lines, *inline_code(page)]
         for line in named:
             if line.startswith(f"{program} "):
                 yield str(page.relative_to(ROOT)), line.partition("#")[0].strip()

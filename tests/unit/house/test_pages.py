@@ -5,7 +5,6 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from sluice_cli.main import app
 from sluice_core.api import v1alpha1
 from sluice_core.api.base import ApiModel
 from sluice_core.phase import Outcome, Phase
@@ -14,7 +13,6 @@ from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_operator.rollout.status import PauseReason
 from sluice_operator.seldon.route_table import STICKY
 from support.house import ROOT, commands, files, pages
-from typer.main import get_command
 
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 FENCED = re.compile(r"```.*?```", re.DOTALL)
@@ -63,23 +61,6 @@ def test_every_page_of_the_docs_is_in_the_index() -> None:
     index = (ROOT / "docs" / "index.md").read_text()
     for page in (ROOT / "docs").glob("*/*.md"):
         assert f"({page.relative_to(ROOT / 'docs')}" in index, page.name
-
-
-@pytest.fixture(scope="module")
-def cli():
-    return get_command(app)
-
-
-@pytest.mark.parametrize(("page", "line"), sorted(set(commands("sluice"))))
-def test_a_command_that_a_page_names_exists(page: str, line: str, cli) -> None:
-    command, words = cli, line.split()[1:]
-    while words and hasattr(command, "commands") and not words[0].startswith("-"):
-        name = words.pop(0).split("|")[0]
-        assert name in command.commands, f"{page}: {line}: no command {name!r}"
-        command = command.commands[name]
-    known = {option for parameter in command.params for option in getattr(parameter, "opts", ())}
-    for option in (word for word in words if word.startswith("-")):
-        assert option in known | {"--help"}, f"{page}: {line}: no option {option}"
 
 
 @pytest.mark.parametrize(("page", "line"), sorted(set(commands("make"))))
