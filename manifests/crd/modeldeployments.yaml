@@ -91,19 +91,20 @@ spec:
                 properties:
                   type:
                     description: What serves the model in a cluster. A change between SeldonV2 and Kubernetes
-                      moves the deployment once no rollout is in progress. Local mode (`sluice up`) uses
-                      its own engine.
+                      moves the deployment once no rollout is in progress. Local mode uses its own engine,
+                      except for External.
                     type: string
                     default: SeldonV2
                     enum:
                     - SeldonV2
                     - SeldonV1
                     - Kubernetes
+                    - External
                     x-kubernetes-validations:
                     - rule: self == oldSelf || (self in ['SeldonV2', 'Kubernetes'] && oldSelf in ['SeldonV2',
                         'Kubernetes'])
-                      message: the backend type is immutable to or from SeldonV1; create another ModelDeployment
-                        and move your clients to it
+                      message: the backend type is immutable to or from SeldonV1 and External; create
+                        another ModelDeployment and move your clients to it
                   isolation:
                     description: 'SeldonV2: whether a candidate gets its own model servers.'
                     type: string
@@ -124,7 +125,13 @@ spec:
                     enum:
                     - Istio
                     - Ambassador
+                  randomAssignment:
+                    description: 'External: `true` declares that your router assigns requests or users
+                      to versions at random, which a Canary requires.'
+                    type: boolean
                 x-kubernetes-validations:
+                - rule: '!has(self.randomAssignment) || self.type == ''External'''
+                  message: randomAssignment applies only to External; remove this field
                 - rule: self.isolation != 'Server' || self.type in ['SeldonV2', 'Kubernetes']
                   message: 'isolation: Server requires SeldonV2; use Shared, or set type: SeldonV2'
                 - rule: '!has(self.server) || self.type in [''SeldonV2'']'
@@ -616,15 +623,9 @@ spec:
                 - rule: self.steps.filter(s, has(s.setWeight)).map(s, s.setWeight).isSorted()
                   message: 'steps: a setWeight is lower than the one before it; list weights in ascending
                     order'
-                - rule: self.type != 'Canary' || self.steps.size() == 0 || self.steps.exists(s, has(s.setWeight))
-                  message: 'steps: Canary requires a setWeight step; add one, or set type: Shadow or BlueGreen'
                 - rule: self.type != 'Shadow' || !self.steps.exists(s, has(s.setWeight))
                   message: 'steps: Shadow does not support setWeight; set type: Canary to mirror first
                     and then shift traffic'
-                - rule: self.type != 'Shadow' || self.steps.size() == 0 || self.steps.exists(s, has(s.mirror)
-                    && s.mirror.percent > 0)
-                  message: 'steps: Shadow requires a mirror step; add one, for example mirror: {percent:
-                    100}'
                 - rule: self.type != 'BlueGreen' || self.steps.all(s, !(has(s.setWeight)) || s.setWeight
                     == 100)
                   message: 'steps: BlueGreen switches all traffic at once; use setWeight: 100, or set
@@ -633,12 +634,6 @@ spec:
                     has(s.setWeight)) && has(self.steps[self.steps.size() - 1].setWeight))
                   message: 'steps: the switch must be the last step of BlueGreen; put checks before setWeight:
                     100, and use rollback.bake to check afterwards'
-                - rule: 'self.steps.filter(s, has(s.analysis) || has(s.setWeight) || (has(s.mirror) &&
-                    s.mirror.percent > 0)).map(s, has(s.analysis) ? 1 : 0).size() == 0 || self.steps.filter(s,
-                    has(s.analysis) || has(s.setWeight) || (has(s.mirror) && s.mirror.percent > 0)).map(s,
-                    has(s.analysis) ? 1 : 0)[0] == 0'
-                  message: 'steps: the candidate has no traffic when the first analysis starts; put a
-                    setWeight or mirror step before it'
                 - rule: 'self.steps.filter(s, has(s.setWeight) || (has(s.mirror) && s.mirror.percent >
                     0)).map(s, has(s.setWeight) ? 1 : 0).isSorted()'
                   message: 'steps: requests cannot be mirrored to a candidate that has live traffic; move
@@ -2122,6 +2117,84 @@ spec:
                 maximum: 50
                 minimum: 1
             x-kubernetes-validations:
+            - rule: (self.backend.type == 'External') == (has(self.model.version) && !has(self.model.url)
+                && !has(self.model.image))
+              message: 'log-only mode needs both backend.type: External and a model.version without uri,
+                url or image; set both, or use one of those fields with another backend'
+            - rule: self.backend.type != 'External' || (has(self.model.objective) || (has(self.model.response)
+                && self.model.response.classes.size() > 0))
+              message: 'the kind of the logged predictions is unknown; list model.response.classes, or
+                set model.objective.goal: amount'
+            - rule: self.backend.type != 'External' || (!(has(self.access) || has(self.fallback) || has(self.outputs)
+                || has(self.autoscaling) || has(self.stream) || has(self.model) && has(self.model.replicas)
+                || has(self.model) && has(self.model.secretName)))
+              message: External serves no requests, so these settings belong in your own service; remove
+                access, fallback, outputs, autoscaling, stream, model.replicas, model.secretName
+            - rule: self.backend.type != 'External' || (!(has(self.recording) || has(self.retraining)
+                || has(self.monitor) && has(self.monitor.review) || has(self.model) && has(self.model.sample)))
+              message: External has neither inputs nor a model package; remove recording, retraining,
+                monitor.review, model.sample
+            - rule: self.backend.type != 'External' || (!(has(self.model) && has(self.model.request) ||
+                has(self.model) && has(self.model.response) && has(self.model.response.prediction) ||
+                has(self.model) && has(self.model.response) && has(self.model.response.score) || has(self.model)
+                && has(self.model.response) && has(self.model.response.confidence) || has(self.model)
+                && has(self.model.response) && has(self.model.response.threshold)))
+              message: External gets each prediction and score from a log; remove model.request, model.response.prediction,
+                model.response.score, model.response.confidence, model.response.threshold
+            - rule: self.backend.type != 'External' || (self.strategy.type in ['Shadow', 'Canary', 'Immediate']
+                && !self.strategy.ungated && self.strategy.steps.all(s, has(s.analysis) || has(s.pause)
+                || has(s.approval)))
+              message: External only judges; use a gated Shadow or Canary with analysis, pause and approval
+                steps, or Immediate to only record a version
+            - rule: self.backend.type != 'External' || (self.strategy.steps.size() == 0 || self.strategy.steps.exists(s,
+                has(s.analysis)))
+              message: a recommendation needs a verdict; add an analysis step, or remove all steps
+            - rule: self.backend.type != 'External' || (self.gates.all(g, g.metric in ['Accuracy', 'BrierScore',
+                'BusinessKPI', 'ClassRecall', 'Cost', 'Detection', 'LabelCoverage', 'LogLoss', 'MeanAbsoluteError',
+                'MeanSquaredError', 'PredictedTotal', 'Ranking', 'ErrorRate', 'PredictionShift'] && (!has(g.by)
+                || g.by.size() == 0)))
+              message: logs have no inputs, latencies or request counts; remove `by`, and use only ErrorRate
+                and gates on predictions, labels or events
+            - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Shadow'' || self.gates.all(g,
+                !(g.metric in [''Accuracy'', ''BrierScore'', ''BusinessKPI'', ''ClassRecall'', ''Cost'',
+                ''Detection'', ''LabelCoverage'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                ''PredictedTotal'', ''Ranking'']) || (has(g.comparison) ? g.comparison == ''Paired'' :
+                g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                ''PredictedTotal'', ''Ranking''])))'
+              message: 'a Shadow compares both versions on the same requests; set comparison: Paired,
+                or use a Canary if each request reaches one version'
+            - rule: self.backend.type != 'External' || (self.strategy.type != 'Canary' || (has(self.backend.randomAssignment)
+                && self.backend.randomAssignment))
+              message: 'a Canary is only valid if your router assigns versions at random; confirm that
+                with backend.randomAssignment: true, or use a Shadow'
+            - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Canary'' || self.gates.all(g,
+                g.metric == ''ErrorRate'' ? has(g.comparison) && g.comparison == ''Absolute'' : g.metric
+                != ''PredictionShift'' && !(has(g.comparison) ? g.comparison == ''Paired'' : g.metric
+                in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                ''PredictedTotal'', ''Ranking''])))'
+              message: with External, Paired gates, PredictionShift and Relative ErrorRate need both versions
+                on each request; remove them, or use a Shadow
+            - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Canary'' || self.strategy.steps.size()
+                == 0 || self.gateTemplates.size() > 0 || self.gates.exists(g, g.metric in [''Accuracy'',
+                ''BrierScore'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'']
+                && (has(g.role) ? g.role : g.metric == ''FeatureDrift'' ? ''Observe'' : ''Guardrail'')
+                != ''Observe''))'
+              message: an External Canary has no built-in quality guardrail; add an Accuracy or MeanAbsoluteError
+                gate, or remove all steps
+            - rule: self.backend.type == 'External' || self.strategy.type != 'Canary' || self.strategy.steps.size()
+                == 0 || self.strategy.steps.exists(s, has(s.setWeight))
+              message: 'strategy.steps: Canary requires a setWeight step; add one, or set type: Shadow
+                or BlueGreen'
+            - rule: self.backend.type == 'External' || self.strategy.type != 'Shadow' || self.strategy.steps.size()
+                == 0 || self.strategy.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)
+              message: 'strategy.steps: Shadow requires a mirror step; add one, for example mirror: {percent:
+                100}'
+            - rule: 'self.backend.type == ''External'' || self.strategy.steps.filter(s, has(s.analysis)
+                || has(s.setWeight) || (has(s.mirror) && s.mirror.percent > 0)).map(s, has(s.analysis)
+                ? 1 : 0).size() == 0 || self.strategy.steps.filter(s, has(s.analysis) || has(s.setWeight)
+                || (has(s.mirror) && s.mirror.percent > 0)).map(s, has(s.analysis) ? 1 : 0)[0] == 0'
+              message: 'strategy.steps: the candidate has no traffic when the first analysis starts; put
+                a setWeight or mirror step before it'
             - rule: self.backend.type in ['SeldonV2', 'Kubernetes'] || !self.strategy.steps.exists(s,
                 has(s.preview))
               message: 'strategy.steps: a preview requires the Sluice gateway, which Seldon Core 1 does
@@ -2151,11 +2224,11 @@ spec:
                 == ''FeatureDrift'' ? ''Observe'' : ''Guardrail'') == ''Objective'') == (g.name == self.strategy.experiment.primaryGate))'
               message: 'gates: the primary gate of an ABTest must be its only Objective; set role: Objective
                 on it, and Guardrail or Observe on the others'
-            - rule: '!self.gates.exists(g, (has(g.comparison) ? g.comparison == ''Paired'' : g.metric
-                in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
-                ''PredictedTotal'', ''Ranking''])) || (self.strategy.steps.size() == 0 && self.strategy.type
-                in [''Shadow'', ''BlueGreen'']) || self.strategy.steps.exists(s, has(s.mirror) && s.mirror.percent
-                > 0)'
+            - rule: 'self.backend.type == ''External'' || !self.gates.exists(g, (has(g.comparison) ? g.comparison
+                == ''Paired'' : g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
+                ''LogLoss'', ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''])) || (self.strategy.steps.size()
+                == 0 && self.strategy.type in [''Shadow'', ''BlueGreen'']) || self.strategy.steps.exists(s,
+                has(s.mirror) && s.mirror.percent > 0)'
               message: 'gates: a Paired gate compares both revisions on the same requests, so it requires
                 a mirror step; add mirror: {percent: 100}'
               messageExpression: '"gates: a Paired gate compares both revisions on the same requests,

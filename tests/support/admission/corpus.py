@@ -65,6 +65,19 @@ def _backend(**backend: str) -> Document:
     return deployment(backend=backend)
 
 
+def _logged(strategy: str = "Shadow", *own: Document, **spec: object) -> Document:
+    base = {
+        "backend": {"type": "External", "randomAssignment": True},
+        "model": _LOGGED,
+        "strategy": {"type": strategy, "steps": list(own)},
+    }
+    return deployment() | {"spec": base | spec}
+
+
+_LOGGED = {"version": "2", "response": {"classes": ["0", "1"]}}
+_SLO_STEP = {"analysis": {"gates": [SLO["name"]]}}
+
+
 def _called(name: str, **backend: str) -> Document:
     return _backend(**backend) | {"metadata": {"name": name}}
 
@@ -613,6 +626,39 @@ CASES: tuple[Case, ...] = (
         before=training_run(by="admin"),
         accepted=training_run(by="admin"),
         refused=training_run(by="admin", force=True),
+    ),
+    _pair("external-has-only-a-version", _logged(), _logged(backend={})),
+    _pair(
+        "random-assignment-is-external", _logged(), deployment(backend={"randomAssignment": True})
+    ),
+    _pair("external-names-its-task", _logged(), _logged(model={"version": "2"})),
+    _pair("external-serves-nothing", _logged(), _logged(model=_LOGGED | {"replicas": 2})),
+    _pair("external-has-no-inputs", _logged(monitor={}), _logged(monitor={"review": {}})),
+    _pair("external-reads-no-bodies", _logged(), _logged(model=_LOGGED | {"request": {}})),
+    _pair(
+        "external-moves-no-traffic",
+        _logged("Shadow", _SLO_STEP, gates=[SLO, PAIRS]),
+        _logged("Shadow", MIRROR, _SLO_STEP, gates=[SLO]),
+    ),
+    _pair(
+        "external-steps-have-an-analysis", _logged(), _logged("Shadow", {"pause": {}}, gates=[SLO])
+    ),
+    _pair("external-gates-read-logs", _logged(gates=[ERRORS]), _logged(gates=[FAST])),
+    _pair("external-shadow-is-paired", _logged(gates=[PAIRS]), _logged(gates=[RIGHT])),
+    _pair(
+        "external-split-is-random",
+        _logged("Canary"),
+        _logged("Canary", backend={"type": "External"}),
+    ),
+    _pair(
+        "external-split-is-unpaired",
+        _logged("Canary", gates=[RIGHT]),
+        _logged("Canary", gates=[PAIRS]),
+    ),
+    _pair(
+        "external-split-judges-quality",
+        _logged("Canary", _SLO_STEP, gates=[SLO, RIGHT]),
+        _logged("Canary", _SLO_STEP, gates=[SLO]),
     ),
     _pair("stage-key-names-its-stage", _key(use="Stage", stage="staging"), _key(use="Stage")),
     _pair("key-is-public", _key(), _key(publicKey=PUBLIC_KEY.replace("PUBLIC", "PRIVATE"))),

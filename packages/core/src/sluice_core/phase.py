@@ -39,3 +39,7 @@ class Outcome(StrEnum):
 
 DEGRADED = "Degraded"
 """Shown instead of `Healthy` while stable is unavailable, or rejects or fails nearly everything."""
+RECOMMENDED = "Recommended"
+"""Log-only mode: shown instead of `Healthy` until logs show that the new version serves alone."""
+NOT_RECOMMENDED = "NotRecommended"
+"""Log-only mode: shown instead of `RolledBack`."""

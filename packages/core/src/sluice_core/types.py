@@ -35,6 +35,11 @@ class Revision:
     )
     """Set if the model runs in a server of its own, instead of being a package."""
 
+    @property
+    def is_external(self) -> bool:
+        """Whether Sluice knows this revision only from logs."""
+        return self.server is not None and not self.server.is_relayed
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Routes:

@@ -31,6 +31,8 @@ class BackendType(StrEnum):
     """Seldon Core 1."""
     KUBERNETES = "Kubernetes"
     """A Deployment for each revision, without Seldon."""
+    EXTERNAL = "External"
+    """Log-only mode: you serve the model and log its predictions, and Sluice only recommends."""
 
     def supports(self, capability: Capability) -> bool:
         """Return whether this backend has a feature."""

@@ -2,18 +2,23 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
+from functools import partial
 from types import MappingProxyType
 
 from sluice_core.api.gate import MAX_GATES, OnHarm
-from sluice_core.api.metric import DELAYED_METRICS
+from sluice_core.api.metric import DELAYED_METRICS, LABEL_METRICS
+from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import (
     AnalysisStep,
     Comparison,
+    ErrorScale,
     Gate,
     GateRole,
+    Labels,
     Metric,
     MirrorStep,
     PauseStep,
+    Rollback,
     Spec,
     Step,
     StrategyType,
@@ -55,10 +60,26 @@ MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=16
 """One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
 pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
 """
+LOG_STEPS: Mapping[StrategyType, Step] = MappingProxyType(
+    {
+        StrategyType.SHADOW: Step(name="logs", mirror=MirrorStep(percent=100)),
+        StrategyType.CANARY: Step(name="logs", set_weight=1),
+    }
+)
+"""The first step in log-only mode. It only selects paired or split evidence."""
+SPLIT_LABELS = Labels(maturity=timedelta(hours=1))
+_GOAL_METRICS = {
+    ServerGoal.DETECT: Metric.DETECTION,
+    ServerGoal.CLASSIFY: Metric.ACCURACY,
+    ServerGoal.SCORE: Metric.BRIER_SCORE,
+    ServerGoal.AMOUNT: Metric.MEAN_ABSOLUTE_ERROR,
+}
 
 
 def apply_defaults(spec: Spec) -> Spec:
     """Return the spec with default steps and gates added. The result is never stored."""
+    if spec.is_external:
+        return _apply_log_defaults(spec)
     if spec.strategy.steps or spec.strategy.type not in TYPES_WITH_STEPS:
         return spec
     gates = spec.gates if spec.strategy.ungated else _add_default_gates(spec.gates)
@@ -68,10 +89,52 @@ def apply_defaults(spec: Spec) -> Spec:
     return spec.model_copy(update={"strategy": strategy, "gates": gates})
 
 
-def _add_default_gates(own: tuple[Gate, ...]) -> tuple[Gate, ...]:
+def _apply_log_defaults(spec: Spec) -> Spec:
+    """Without steps, wait for prediction quality. There is no bake, as nothing can be undone."""
+    first, steps, gates = LOG_STEPS.get(spec.strategy.type), spec.strategy.steps, spec.gates
+    if first and not steps:
+        enforced = (gate for gate in gates if gate.role is not GateRole.OBSERVE)
+        if not any(gate.metric in LABEL_METRICS for gate in enforced):
+            gates = (*gates, *build_log_quality_gates(spec))
+        gates = _add_default_gates(gates, (SLO, ERRORS) if first.mirror else (SLO,))
+        quality = (
+            g.name for g in gates if g.metric in LABEL_METRICS and g.role is not GateRole.OBSERVE
+        )
+        awaited = (*_find_slo(gates), *_find_objectives(gates), *_find_paired_gates(gates))
+        steps = (_build_analysis((*awaited, *quality), gates, timedelta(0)),)
+    if first and steps[0] != first:
+        steps = (first, *steps)
+    strategy = spec.strategy.model_copy(update={"steps": steps})
+    rollback = Rollback(bake=timedelta(0))
+    return spec.model_copy(update={"strategy": strategy, "gates": gates, "rollback": rollback})
+
+
+def build_log_quality_gates(spec: Spec) -> Iterator[Gate]:
+    """Yield the default Objectives of log-only mode, which follow the model's goal."""
+    objective, response = spec.model.objective, spec.model.response
+    classes = response.classes if response else ()
+    plain = ServerGoal.CLASSIFY if classes else ServerGoal.AMOUNT
+    goal, name = objective.goal if objective else plain, "quality"
+    while any(gate.name.startswith(name) for gate in spec.gates):
+        name += "-2"
+    cap = objective.error_cap if objective and not classes else None
+    build = partial(Gate, role=GateRole.OBJECTIVE, error=ErrorScale(highest=cap) if cap else None)
+    if spec.strategy.type is StrategyType.SHADOW:
+        gate = build(name=name, metric=_GOAL_METRICS[goal], comparison=Comparison.PAIRED)
+        yield gate.model_copy(update={"tolerance": gate.margin / 2})
+        return
+    build = partial(build, metric=_GOAL_METRICS[plain], labels=SPLIT_LABELS, tolerance=1.05)
+    yield build(name=name)
+    if response and goal is ServerGoal.DETECT:
+        yield build(name=f"{name}-recall", positive=response.positive or classes[-1])
+
+
+def _add_default_gates(
+    own: tuple[Gate, ...], defaults: tuple[Gate, ...] = DEFAULTS
+) -> tuple[Gate, ...]:
     """Add the default gates that no existing gate covers, within the alpha and gate limits."""
     gates = own
-    for default in DEFAULTS:
+    for default in defaults:
         longer = (*gates, default)
         affordable = sum_guardrail_alpha(longer) <= FAMILY_ALPHA + 1e-9 and len(longer) <= MAX_GATES
         if _find_covering_gate(default, own) is None and affordable:

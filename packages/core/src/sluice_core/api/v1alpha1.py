@@ -143,7 +143,7 @@ class Backend(ApiModel):
 
     type: BackendType = BackendType.SELDON_V2
     """What serves the model in a cluster. A change between SeldonV2 and Kubernetes moves the
-    deployment once no rollout is in progress. Local mode (`sluice up`) uses its own engine.
+    deployment once no rollout is in progress. Local mode uses its own engine, except for External.
     """
     isolation: Isolation = Isolation.SHARED
     """SeldonV2: whether a candidate gets its own model servers."""
@@ -153,6 +153,10 @@ class Backend(ApiModel):
     """
     ingress: Ingress = Ingress.ISTIO
     """SeldonV1: the ingress that splits the traffic."""
+    random_assignment: bool | None = Field(default=None, repr=False)
+    """External: `true` declares that your router assigns requests or users to versions at random,
+    which a Canary requires.
+    """
 
 
 class Model(Server):
@@ -452,6 +456,11 @@ class Spec(ApiModel):
     """Time without data after which a gate's `onNoData` applies."""
     revision_history_limit: Annotated[int, Field(ge=1, le=50)] = 10
     """Number of finished attempts to keep in the status."""
+
+    @property
+    def is_external(self) -> bool:
+        """Whether Sluice only receives logs, and neither serves nor routes."""
+        return self.backend.type is BackendType.EXTERNAL
 
     @property
     def starts_backtests(self) -> bool:

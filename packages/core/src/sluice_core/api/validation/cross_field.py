@@ -73,7 +73,7 @@ def _defaults_add_mirror(spec: Spec) -> bool:
 
 def _pairs_need_a_mirror(spec: Spec) -> Iterator[str]:
     mirrored = any(step.mirror and step.mirror.percent for step in spec.strategy.steps)
-    if mirrored or _defaults_add_mirror(spec):
+    if mirrored or _defaults_add_mirror(spec) or spec.is_external:
         return
     for i, gate in enumerate(spec.gates):
         if gate.comparison is Comparison.PAIRED:
@@ -222,7 +222,7 @@ CROSS_FIELD = (
     Rule(
         name="pairs-need-a-mirror",
         at="spec",
-        cel=f"!self.gates.exists(g, {cel_is_paired('g')})"
+        cel=f"self.backend.type == 'External' || !self.gates.exists(g, {cel_is_paired('g')})"
         " || (self.strategy.steps.size() == 0 && self.strategy.type in ['Shadow', 'BlueGreen'])"
         " || self.strategy.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)",
         message="gates: a Paired gate compares both revisions on the same requests, so it requires"

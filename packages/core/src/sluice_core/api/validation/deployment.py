@@ -41,8 +41,8 @@ BACKEND = (
         at="spec.backend.type",
         cel=f"self == oldSelf || ({format_support(Capability.GATEWAY, 'self')}"
         f" && {format_support(Capability.GATEWAY, 'oldSelf')})",
-        message="the backend type is immutable to or from SeldonV1; create another ModelDeployment"
-        " and move your clients to it",
+        message="the backend type is immutable to or from SeldonV1 and External; create another"
+        " ModelDeployment and move your clients to it",
     ),
     Rule(
         name="isolation-needs-v2",

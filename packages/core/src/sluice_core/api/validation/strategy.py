@@ -1,6 +1,7 @@
 """Rules about the strategy: its steps, their order, and the experiment."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from datetime import timedelta
 
 from sluice_core.api.backends import Capability, format_support
@@ -168,6 +169,20 @@ _ORDER = (
     f"self.steps.filter(s, has(s.analysis) || {_SENDS_REQUESTS}).map(s, has(s.analysis) ? 1 : 0)"
 )
 
+
+def _unless_external(rule: Rule) -> Rule:
+    """Exempt log-only mode, which has no traffic steps, from a rule about `spec.strategy`."""
+    check = rule.check
+    assert check is not None
+    return replace(
+        rule,
+        at="spec",
+        cel=f"self.backend.type == 'External' || {rule.cel.replace('self.', 'self.strategy.')}",
+        message=f"strategy.{rule.message}",
+        check=lambda spec: iter(()) if spec.is_external else check(spec),
+    )
+
+
 STRATEGY = (
     Rule(
         name="steps-are-not-needed",
@@ -185,14 +200,16 @@ STRATEGY = (
         " order",
         check=_weights_rise,
     ),
-    Rule(
-        name="canary-sets-a-weight",
-        at="spec.strategy",
-        cel="self.type != 'Canary' || self.steps.size() == 0"
-        f" || self.steps.exists(s, {_SETS_WEIGHT})",
-        message="steps: Canary requires a setWeight step; add one, or set type: Shadow or"
-        " BlueGreen",
-        check=_canary_sets_a_weight,
+    _unless_external(
+        Rule(
+            name="canary-sets-a-weight",
+            at="spec.strategy",
+            cel="self.type != 'Canary' || self.steps.size() == 0"
+            f" || self.steps.exists(s, {_SETS_WEIGHT})",
+            message="steps: Canary requires a setWeight step; add one, or set type: Shadow or"
+            " BlueGreen",
+            check=_canary_sets_a_weight,
+        )
     ),
     Rule(
         name="shadow-sets-no-weight",
@@ -202,13 +219,16 @@ STRATEGY = (
         " then shift traffic",
         check=_shadow_sets_no_weight,
     ),
-    Rule(
-        name="shadow-mirrors",
-        at="spec.strategy",
-        cel="self.type != 'Shadow' || self.steps.size() == 0"
-        " || self.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)",
-        message="steps: Shadow requires a mirror step; add one, for example mirror: {percent: 100}",
-        check=_shadow_mirrors,
+    _unless_external(
+        Rule(
+            name="shadow-mirrors",
+            at="spec.strategy",
+            cel="self.type != 'Shadow' || self.steps.size() == 0"
+            " || self.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)",
+            message="steps: Shadow requires a mirror step; add one, for example mirror:"
+            " {percent: 100}",
+            check=_shadow_mirrors,
+        )
     ),
     Rule(
         name="blue-green-switches-at-once",
@@ -229,13 +249,15 @@ STRATEGY = (
         " 100, and use rollback.bake to check afterwards",
         check=_blue_green_switches_last,
     ),
-    Rule(
-        name="analysis-needs-traffic",
-        at="spec.strategy",
-        cel=f"{_ORDER}.size() == 0 || {_ORDER}[0] == 0",
-        message="steps: the candidate has no traffic when the first analysis starts; put a"
-        " setWeight or mirror step before it",
-        check=_analysis_needs_traffic,
+    _unless_external(
+        Rule(
+            name="analysis-needs-traffic",
+            at="spec.strategy",
+            cel=f"{_ORDER}.size() == 0 || {_ORDER}[0] == 0",
+            message="steps: the candidate has no traffic when the first analysis starts; put a"
+            " setWeight or mirror step before it",
+            check=_analysis_needs_traffic,
+        )
     ),
     Rule(
         name="mirror-comes-first",

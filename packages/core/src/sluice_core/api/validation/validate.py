@@ -13,6 +13,7 @@ from sluice_core.api.validation.cross_field import (
     limit_table_gates,
 )
 from sluice_core.api.validation.deployment import BACKEND, DEADLINES, MODEL, NAME
+from sluice_core.api.validation.external import EXTERNAL
 from sluice_core.api.validation.gate import GATE
 from sluice_core.api.validation.governance import GOVERNANCE
 from sluice_core.api.validation.monitor import INCIDENT, MONITOR, check_unique_kpis
@@ -48,6 +49,7 @@ RECORDS = (
 )
 RULES: tuple[Rule, ...] = (
     *NAME,
+    *EXTERNAL,
     *BACKEND,
     *MODEL,
     *STRATEGY,
