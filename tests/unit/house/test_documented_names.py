@@ -19,6 +19,7 @@ MANUAL = ("README.md", "docs/get-started/", "docs/guides/", "docs/concepts/")
 OTHER_PROGRAMS_OPTIONS = {
     *("--force-conflicts", "--set", "--executor-image"),  # Helm and Argo Workflows
     *("--force-reinstall", "--reinstall", "--managed-python"),  # pip and uv
+    *("--kubeflow", "--allow-source", "--allow-query"),  # the retraining worker
 }
 NOT_PYTHON = re.compile(
     r".*\.(yaml|json|onnx|css|pkl|dev|local)|(sig|ssl_\w+|mode)=.*"
@@ -167,8 +168,6 @@ def test_every_command_and_its_options_exist():
 
 def test_an_option_without_its_command_exists():
     known = list_options(get_command(app), nested=True) | OTHER_PROGRAMS_OPTIONS
-    worker = ROOT / "packages/monitor/src/sluice_monitor/retraining/worker.py"
-    known |= set(re.findall(r'"(--[\w-]+)"', worker.read_text()))
     assert [
         (page, option)
         for page, code in read_code()
