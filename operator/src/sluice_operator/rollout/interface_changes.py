@@ -41,6 +41,8 @@ def find_input_changes(stable: ModelInterface, candidate: ModelInterface) -> Ite
 
     An input that the candidate has dropped is no change, because servers ignore unknown inputs.
     """
+    if stable.inputs is None or candidate.inputs is None:
+        return
     before = {one.name: one for one in stable.inputs}
     for new in candidate.inputs:
         old = before.get(new.name)
@@ -114,7 +116,19 @@ def find_output_changes(
         detail = f"the classes changed from {old} to {new}"
         has_lost = (shares[0] or 0.0) >= RARE_CLASS
         yield Change("classes", detail, has_lost or any(map(_is_common, shares)))
-    yield from _compare_outputs(stable, candidate)
+    changes = (*_compare_outputs(stable, candidate), *_compare_examples(stable, candidate))
+    yield from {one.name: one for one in changes}.values()
+
+
+def _compare_examples(stable: ModelInterface, candidate: ModelInterface) -> Iterator[Change]:
+    old, new = stable.example, candidate.example
+    if old is None or new is None or old.request != new.request:
+        return
+    if old.rows != new.rows:
+        detail = f"the number of predictions for request.example changed from {old.rows} to"
+        yield Change("output/prediction", f"{detail} {new.rows}")
+    for name in sorted(set(old.fields or ()) - set(new.fields or ())):
+        yield Change(f"output/{name}", f"its response no longer has the field {name!r}")
 
 
 def _compare_outputs(stable: ModelInterface, candidate: ModelInterface) -> Iterator[Change]:

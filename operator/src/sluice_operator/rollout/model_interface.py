@@ -58,18 +58,32 @@ class ObjectiveInterface(BaseModel):
     has_total: bool = False
 
 
+class ExampleInterface(BaseModel):
+    """The form of a server's response to its test request."""
+
+    model_config = ConfigDict(frozen=True)
+
+    request: str
+    """The digest of the request."""
+    rows: int
+    fields: tuple[str, ...] | None = None
+    """The keys of the response, or of its first item, if that is an object."""
+
+
 class ModelInterface(BaseModel):
     """The inputs, classes and outputs of one model. Unknown fields are ignored."""
 
     model_config = ConfigDict(frozen=True)
 
-    inputs: tuple[InputInterface, ...]
+    inputs: tuple[InputInterface, ...] | None
+    """None for a server without a sample."""
     classes: dict[str, float | None] = {}
     """Share of the training rows for each class, where it is known; empty for a regression."""
     outputs: dict[str, str] | None = None
     """V2 datatype of each output; None until the model is loaded."""
     segments: tuple[SegmentColumn, ...] = ()
     has_views: bool = False
+    example: ExampleInterface | None = None
     objective: ObjectiveInterface | None = None
     """None if the model server is from an earlier release."""
     digest: str = ""

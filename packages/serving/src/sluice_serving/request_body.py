@@ -127,7 +127,7 @@ def _read_v2(document: Any, raw: bytes, json_values: int) -> RequestBody:
             if raw and BINARY_SIZE in (one.get("parameters") or ())
         )
         check_values(json_values + sum(count_values(one["shape"]) for one in binary))
-        _fill_binary_data(document["inputs"], raw)
+        fill_binary_data(document["inputs"], raw)
         tensors = _read_plain_tensors(document, has_binary_data=True)
     if tensors is None:
         return RequestBody(document, validate_v2(document))
@@ -250,7 +250,7 @@ def _find_parameter_problems(field: str, owner: Document) -> Iterator[RequestPro
         yield RequestProblem(field=field, text="is not an object", code="InvalidField")
 
 
-def _fill_binary_data(tensors: list[Document], raw: bytes) -> None:
+def fill_binary_data(tensors: list[Document], raw: bytes) -> None:
     """Decode the binary data after the JSON into the tensors that declare it, in order."""
     place = 0
     for tensor in tensors:

@@ -51,7 +51,7 @@ class ReviewSampler:
     def sample(self, batch: TrafficBatch, now: float) -> None:
         """Select rows of the batch for review. `now` is a monotonic time."""
         with self._lock:
-            if self._selector is None or not batch.requests:
+            if self._selector is None or not batch.values:
                 return
             earned, self._sampled_at = (now - self._sampled_at) * ROWS_PER_SECOND, now
             self._tokens = {why: min(n + earned, BURST_ROWS) for why, n in self._tokens.items()}

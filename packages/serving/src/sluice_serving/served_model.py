@@ -49,6 +49,7 @@ from sluice_serving.response import (
 from sluice_serving.scheduler import Scheduler
 from sluice_serving.settings import (
     OnRefusedPackage,
+    RuntimeSettings,
     is_under_seldon_v1,
     load_settings,
     parse_model_name,
@@ -79,6 +80,7 @@ class ServedModel:
         """A valid request in each format, which `middleware` adds to rejections."""
         self.openapi: dict[str, Any] | None = None
         self.service: ModelService | None = None
+        self.settings: RuntimeSettings | None = None
         self._extra = extra
         self._scheduler: Scheduler | None = None
         self._watch: asyncio.TimerHandle | None = None
@@ -213,7 +215,7 @@ class ServedModel:
 
     async def _load(self, folder: Path) -> None:
         read_body_limit()  # an invalid one would fail every request
-        settings = load_settings(self._extra, name=self.name, environ=os.environ)
+        self.settings = settings = load_settings(self._extra, name=self.name, environ=os.environ)
         service = await asyncio.to_thread(ModelService.from_package, folder, settings)
         self.inputs = describe_inputs(service.contract)
         self.outputs = describe_outputs(service.predictor)

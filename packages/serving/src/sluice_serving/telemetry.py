@@ -106,11 +106,11 @@ def set_status(span: Any, status: int) -> None:
         span.set_attribute("sluice.outcome", "ok")
 
 
-def trace_http(app: App) -> App:
+def trace_http(app: App, suffix: str = "/infer") -> App:
     """Wrap an application so that each prediction request has a span, if traces are enabled."""
 
     async def traced(scope: Scope, receive: Receive, send: Send) -> None:
-        if scope.get("method") != "POST" or not scope["path"].endswith("/infer"):
+        if scope.get("method") != "POST" or not scope["path"].endswith(suffix):
             await app(scope, receive, send)
             return
 
@@ -135,9 +135,9 @@ def describe_prediction(
     from opentelemetry import trace
 
     span = trace.get_current_span()
-    if model and model.service:
-        span.set_attribute("sluice.deployment", model.service.settings.deployment)
-        span.set_attribute("sluice.revision", model.service.settings.revision)
+    if model and model.settings:
+        span.set_attribute("sluice.deployment", model.settings.deployment)
+        span.set_attribute("sluice.revision", model.settings.revision)
     span.set_attribute("sluice.mirrored", is_mirrored(headers))
     if request_id is not None:
         span.set_attribute("sluice.request_id", str(request_id))

@@ -47,8 +47,14 @@ class TrafficRecorder:
     """Sends summaries and rows to review to the ledger. It is closed at process exit."""
 
     def __init__(
-        self, settings: RuntimeSettings, package: ModelPackage, tagger: SegmentTagger | None = None
+        self,
+        settings: RuntimeSettings,
+        package: ModelPackage,
+        tagger: SegmentTagger | None = None,
+        *,
+        has_inputs: bool = True,
     ) -> None:
+        """Without inputs, only predictions are summarized, and no row is reviewed or recorded."""
         labels = RevisionLabels(deployment=settings.deployment, revision=settings.revision)
         self._trace = TraceLog(logger)
         self._metrics = MonitorMetrics(settings.deployment, settings.revision)
@@ -67,7 +73,9 @@ class TrafficRecorder:
             )
             self.shipper.add_feature_log(self.features)
         self.inputs = InputRecorder(settings, package)
-        self.shipper.add_inputs(self.inputs)
+        self.inputs.is_active = has_inputs
+        if has_inputs:
+            self.shipper.add_inputs(self.inputs)
         is_local = find_sqlite_file(settings.ledger) is not None
         self._interval = LOCAL_SUMMARY_SECONDS if is_local else SUMMARY_SECONDS
         self._due = 0.0

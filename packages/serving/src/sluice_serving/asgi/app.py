@@ -48,6 +48,9 @@ class _Reply(NamedTuple):
 class ModelApp:
     """An ASGI application. Its owner loads and unloads the model."""
 
+    prediction_path = "/infer"
+    """How the paths of prediction requests end."""
+
     def __init__(self, model: ServedModel, server_name: str, version: str | None = None) -> None:
         """`version` is the only one that paths with `/versions/` can name."""
         self._model, self._server_name, self._version = model, server_name, version

@@ -18,6 +18,8 @@ from sluice_serving.asgi.settings import ModelSettings, ServerSettings, read_set
 from sluice_serving.errors import SettingsError
 from sluice_serving.http_response import Receive, Scope, Send
 from sluice_serving.interpreter import tune_interpreter
+from sluice_serving.relay.app import RelayApp
+from sluice_serving.relay.model import RelayedModel
 from sluice_serving.served_model import ServedModel
 from sluice_serving.telemetry import trace_http
 
@@ -57,11 +59,13 @@ async def serve(folder: Path) -> None:
     """
     settings = read_settings(folder / "settings.json", ServerSettings)
     wanted = read_settings(folder / "model-settings.json", ModelSettings)
-    model = ServedModel(wanted.name, wanted.parameters.extra)
+    model, served = _build_app(wanted, settings.server_name, folder)
     sockets = [_listen(settings.host, port) for port in (settings.http_port, settings.metrics_port)]
     http_port, metrics_port = (one.getsockname()[1] for one in sockets)
-    served = ModelApp(model, settings.server_name, wanted.parameters.version)
-    apps = {http_port: trace_http(served), metrics_port: served.export_metrics}
+    apps = {
+        http_port: trace_http(served, served.prediction_path),
+        metrics_port: served.export_metrics,
+    }
 
     async def app(scope: Scope, receive: Receive, send: Send) -> None:
         await apps[scope["server"][1]](scope, receive, send)
@@ -74,6 +78,8 @@ async def serve(folder: Path) -> None:
         log_config=None,
         access_log=False,
         proxy_headers=False,
+        server_header=wanted.parameters.server is None,  # a relay returns those of its server
+        date_header=wanted.parameters.server is None,
         timeout_keep_alive=IDLE_SECONDS,
     )
     server = _Server(config)
@@ -90,6 +96,14 @@ async def serve(folder: Path) -> None:
         finally:
             await serving
             await model.unload()
+
+
+def _build_app(wanted: ModelSettings, name: str, folder: Path) -> tuple[ServedModel, ModelApp]:
+    if wanted.parameters.server is not None:
+        relayed = RelayedModel(wanted, folder)
+        return relayed, RelayApp(relayed, name)
+    model = ServedModel(wanted.name, wanted.parameters.extra)
+    return model, ModelApp(model, name, wanted.parameters.version)
 
 
 def _listen(host: str, port: int) -> socket.socket:

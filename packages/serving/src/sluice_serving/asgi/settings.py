@@ -6,6 +6,7 @@ from typing import Annotated, Any, TypeVar
 from pydantic import BaseModel, Field, ValidationError
 
 from sluice_serving.errors import SettingsError
+from sluice_serving.relay.settings import RelaySettings
 from sluice_serving.settings import format_invalid_settings
 
 Port = Annotated[int, Field(ge=0, le=65_535)]
@@ -27,6 +28,10 @@ class ModelParameters(BaseModel):
     uri: str = "."
     version: str | None = None
     extra: dict[str, Any] = Field(default_factory=dict)
+    server: RelaySettings | None = None
+    """The server to forward requests to. `uri` is then its sample, if it is set."""
+    credentials: str | None = None
+    """A folder with the files of that server's Secret."""
 
 
 class ModelSettings(BaseModel):

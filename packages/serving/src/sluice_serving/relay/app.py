@@ -1,0 +1,281 @@
+"""Forwards the requests below the base path. All other routes are those of a model server."""
+
+import asyncio
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import lru_cache
+from http import HTTPStatus
+from urllib.parse import unquote_to_bytes
+
+import orjson
+from typing_extensions import override
+
+from sluice_serving.asgi.app import ModelApp
+from sluice_serving.caller_guard import find_refusal
+from sluice_serving.errors import HttpError, RejectedRequestError
+from sluice_serving.http_body import (
+    MAX_SMALL_BYTES,
+    BodyTooLargeError,
+    DisconnectedError,
+    read_body,
+)
+from sluice_serving.http_response import JSON, Receive, Scope, Send
+from sluice_serving.interpreter import release_memory
+from sluice_serving.memory_budget import MemoryBudget, Share
+from sluice_serving.metrics import Outcome
+from sluice_serving.middleware import MAX_SHARED_BYTES
+from sluice_serving.model_service import check_request_id
+from sluice_serving.relay.model import REJECTIONS, RESPONSES, SUCCESSES, RelayedModel
+from sluice_serving.relay.service import RelayService
+from sluice_serving.relay.upstream import Headers, Reply, UpstreamError
+from sluice_serving.request_id import (
+    MIRROR_HEADER,
+    REQUEST_ID_HEADER,
+    RequestIdentity,
+    identify_request,
+)
+from sluice_serving.telemetry import describe_prediction
+from sluice_serving.text import encode_header
+
+STATUS_HEADER = b"x-sluice-status"
+"""The server's status in a response that gates must count as failed. The gateway restores it."""
+PROBLEM_HEADER = b"x-sluice-problem"
+ID_HEADER = b"x-sluice-request-id"
+_OWN = (b"x-sluice-", b"x-envoy-", b"x-seldon-", b"seldon-")
+_HOP_BY_HOP = frozenset(
+    b"connection keep-alive proxy-authenticate proxy-authorization proxy-connection te trailer"
+    b" transfer-encoding upgrade http2-settings expect content-length".split()
+)
+"""Source: RFC 9110, section 7.6.1. The relay itself handles the last two."""
+_READ = frozenset({b"content-length", b"origin", b"x-request-id"})
+_READING, _WRITING = {"GET", "HEAD", "OPTIONS"}, {"POST", "PUT", "PATCH", "DELETE"}
+_PARENT = re.compile(rb"[/\\]\.\.([/\\;?#\s\0]|$)")
+_WITHOUT_BODY = frozenset({204, 304})
+_TEMPLATE = "/v2/models/{model_name}/server"
+_REQUESTS = MemoryBudget(32 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
+
+
+class RelayApp(ModelApp):
+    """An ASGI application. Its owner loads and unloads the model."""
+
+    _model: RelayedModel
+
+    def __init__(self, model: RelayedModel, server_name: str) -> None:
+        super().__init__(model, server_name)
+        self._request = model.server.request
+        self.prediction_path = model.base_path + self._request.path
+        self._base, self._path = model.base_path.encode(), self._request.path.encode()
+        self._writable = tuple(f"{one.rstrip('/')}/".encode() for one in self._request.other_paths)
+        self._parsing = ThreadPoolExecutor(1, "parser")
+        """Parses one large body at a time, because that takes many times its size in memory."""
+
+    @override
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        before, base, path = scope["raw_path"].partition(self._base)
+        if before == b"/v2/health/upstream":
+            relay = self._model.relay
+            is_up = self._model.ready and relay and not relay.problems.waiting
+            await _send_reply(send, Reply(200 if is_up else 503, [], b""), is_head=False)
+            return
+        if before or not base or path[:1] not in b"/":
+            await super().__call__(scope, receive, send)
+            return
+        with Share(_REQUESTS) as received, Share(RESPONSES) as returned:
+            try:
+                reply = await self._answer(scope, receive, path or b"/", received, returned)
+            except DisconnectedError:
+                return
+            except RejectedRequestError as error:
+                reply = _build_error(HTTPStatus.UNPROCESSABLE_ENTITY, str(error))
+            except HttpError as error:
+                reply = _build_error(error.status, str(error))
+            except UpstreamError as error:
+                reply = _describe_failure(error)
+            await _send_reply(send, reply, is_head=scope["method"] == "HEAD")
+
+    async def _answer(
+        self, scope: Scope, receive: Receive, path: bytes, received: Share, returned: Share
+    ) -> Reply:
+        model, method = self._model, scope["method"]
+        if (relay := model.relay) is None:
+            raise HttpError(HTTPStatus.SERVICE_UNAVAILABLE, f"Model {model.name} is not ready yet")
+        own = {
+            name.decode(): value.decode("latin-1")
+            for name, value in reversed(scope["headers"])
+            if name in _READ or name.startswith(b"x-sluice-")
+        }
+        if refusal := find_refusal("", own):
+            raise HttpError(HTTPStatus.FORBIDDEN, refusal)
+        headers = _keep_end_to_end(scope["headers"])
+        if MIRROR_HEADER in own:
+            _remove_gateway_address(headers)
+        if origin := own.get("x-sluice-origin"):
+            headers.append((b"origin", origin.encode("latin-1")))
+        query = scope["query_string"] and b"?" + scope["query_string"]
+        body = await read_body(receive, own, relay.limit, received)
+        if method == "POST" and path == self._path:
+            return await self._predict(relay, own, query, headers, body, returned)
+        self._check_other_path(method, path)
+        seconds = self._request.timeout_seconds
+        reply = await model.upstream.send(method, path + query, headers, body, seconds, returned)
+        length = [one for one in reply.headers if one[0] == b"content-length" and method == "HEAD"]
+        return Reply(reply.status, _keep_end_to_end(reply.headers) + length, reply.body)
+
+    def _check_other_path(self, method: str, path: bytes) -> None:
+        """Also reject the spellings of `..` that a server or its proxies may decode."""
+        if _PARENT.search(unquote_to_bytes(unquote_to_bytes(unquote_to_bytes(path)))):
+            raise HttpError(HTTPStatus.BAD_REQUEST, "the path must not contain `..`")
+        is_writable = method in _WRITING and (path + b"/").startswith(self._writable)
+        if method not in _READING and not is_writable:
+            raise HttpError(
+                HTTPStatus.METHOD_NOT_ALLOWED,
+                f"this path is read-only; POST to {self._request.path}, or list the path in"
+                " spec.model.request.otherPaths",
+            )
+
+    async def _predict(
+        self,
+        relay: RelayService,
+        own: dict[str, str],
+        query: bytes,
+        headers: Headers,
+        body: bytes,
+        share: Share,
+    ) -> Reply:
+        identity = identify_request(None, own)
+        check_request_id(identity.request_id, REQUEST_ID_HEADER)
+        began, status = self._metrics.begin_request("POST"), 500
+        try:
+            reply, failure = await self._forward(relay, identity, query, headers, body, share)
+            status = reply.status
+        finally:
+            self._metrics.end_request("POST", _TEMPLATE, status, began)
+            seconds = time.perf_counter() - began
+            relay.metrics.busy_seconds.inc(seconds)
+            if not identity.fallback:
+                relay.metrics.count(_find_outcome(status), seconds)
+        if failure and not identity.fallback:
+            relay.problems.count_failure(failure)
+        if self._is_traced:
+            describe_prediction(self._model, own, None if failure else identity.request_id)
+        request_id = encode_header(identity.request_id).encode()
+        if b"x-request-id" not in dict(reply.headers):
+            reply.headers.append((b"x-request-id", request_id))
+        reply.headers.append((ID_HEADER, request_id))
+        return reply
+
+    async def _forward(
+        self,
+        relay: RelayService,
+        identity: RequestIdentity,
+        query: bytes,
+        headers: Headers,
+        body: bytes,
+        share: Share,
+    ) -> tuple[Reply, UpstreamError | None]:
+        """Return the relay's response, and why it has no recorded predictions."""
+        model, named = self._model, dict(headers)
+        if b"accept-encoding" in named:
+            headers = [(k, _keep_readable(v) if k == b"accept-encoding" else v) for k, v in headers]
+        try:
+            seconds, target = self._find_timeout(identity), model.server_path + query
+            sent = await model.upstream.send("POST", target, headers, body, seconds, share)
+        except UpstreamError as error:
+            return _describe_failure(error), error.with_traceback(None)
+        reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body)
+        if reply.status in SUCCESSES:
+            failure = await self._record(relay, identity, named, body, reply)
+        else:
+            failure = model.describe_status(reply.status)
+        if not failure or failure.code == "UpstreamRejected" or reply.status >= REJECTIONS.stop:
+            return reply, failure
+        marks = [(STATUS_HEADER, b"%d" % reply.status), (PROBLEM_HEADER, failure.code.encode())]
+        return Reply(failure.status, reply.headers + marks, reply.body), failure
+
+    def _find_timeout(self, identity: RequestIdentity) -> float:
+        if identity.deadline is None:
+            return self._request.timeout_seconds
+        if (left := identity.deadline - time.time()) <= 0:
+            raise UpstreamError(
+                "was not called within spec.fallback.timeout", code="UpstreamTimeout"
+            )
+        return min(left, self._request.timeout_seconds)
+
+    async def _record(
+        self,
+        relay: RelayService,
+        identity: RequestIdentity,
+        headers: dict[bytes, bytes],
+        body: bytes,
+        reply: Reply,
+    ) -> UpstreamError | None:
+        def record(most: int) -> UpstreamError | None:
+            try:
+                relay.record(identity, headers, body, reply, most)
+            except UpstreamError as error:  # its traceback would keep the parsed bodies in memory
+                plain = UpstreamError(str(error), code=error.code)
+                return self._model.hide_credentials(plain, reply)
+            return None
+
+        if (size := len(body) + len(reply.body)) <= MAX_SMALL_BYTES:
+            with suppress(BodyTooLargeError):
+                return record(min(MAX_SMALL_BYTES, relay.limit))
+        loop = asyncio.get_running_loop()
+        failure = await loop.run_in_executor(self._parsing, record, relay.limit)
+        if size > MAX_SHARED_BYTES:
+            loop.call_soon(release_memory)
+        return failure
+
+
+def _keep_end_to_end(headers: Headers) -> Headers:
+    dropped = _HOP_BY_HOP
+    for name, value in headers:
+        if name == b"connection":
+            dropped = dropped.union(value.lower().replace(b",", b" ").split())
+    return [one for one in headers if one[0] not in dropped and not one[0].startswith(_OWN)]
+
+
+def _remove_gateway_address(headers: Headers) -> None:
+    """Envoy adds its address only to a mirrored copy, but both servers need the same request."""
+    for place, (name, value) in enumerate(headers):
+        if name == b"x-forwarded-for":
+            others = value.rpartition(b",")[0]
+            headers[place : place + 1] = [(name, others)] if others else []
+            return
+
+
+@lru_cache(maxsize=16)
+def _keep_readable(encodings: bytes) -> bytes:
+    """Remove encodings such as Brotli, in which a healthy server's response would be unreadable."""
+    known = (b"gzip", b"deflate", b"identity")
+    kept = (one for one in encodings.split(b",") if one.strip().lower().startswith(known))
+    return b",".join(kept).strip() or b"identity"
+
+
+def _find_outcome(status: int) -> Outcome:
+    if status in SUCCESSES:
+        return Outcome.OK
+    return Outcome.REJECTED if status in REJECTIONS else Outcome.FAILED
+
+
+def _build_error(status: int, line: str) -> Reply:
+    return Reply(int(status), [(b"content-type", JSON)], orjson.dumps({"error": line}))
+
+
+def _describe_failure(error: UpstreamError) -> Reply:
+    reply = _build_error(error.status, f"the model's server {error.problem}")
+    reply.headers.append((PROBLEM_HEADER, error.code.encode()))
+    return reply
+
+
+async def _send_reply(send: Send, reply: Reply, *, is_head: bool) -> None:
+    """Send a large body in parts, so that it stays in its budget until the client has read it."""
+    status, headers, body = reply
+    if not is_head and status not in _WITHOUT_BODY:
+        headers.append((b"content-length", b"%d" % len(body)))
+    await send({"type": "http.response.start", "status": status, "headers": headers})
+    for end in range(MAX_SMALL_BYTES, (len(body) or 1) + MAX_SMALL_BYTES, MAX_SMALL_BYTES):
+        part = body[end - MAX_SMALL_BYTES : end]
+        await send({"type": "http.response.body", "body": part, "more_body": end < len(body)})

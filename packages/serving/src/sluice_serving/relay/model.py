@@ -1,0 +1,185 @@
+"""The life cycle of a relay: its settings, the test request, and the health of its server."""
+
+import asyncio
+import json
+import os
+import time
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from sluice_package.errors import PackageError
+from typing_extensions import override
+
+from sluice_serving.asgi.settings import ModelSettings
+from sluice_serving.errors import HttpError, ServingError, SettingsError
+from sluice_serving.http_response import JSON
+from sluice_serving.memory_budget import MemoryBudget, Share
+from sluice_serving.messages import Request, Response
+from sluice_serving.metrics import INTERFACES
+from sluice_serving.relay.credentials import Credentials, read_credentials
+from sluice_serving.relay.service import RelayService
+from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
+from sluice_serving.response import build_parameters, describe_inputs
+from sluice_serving.served_model import ServedModel
+from sluice_serving.settings import RuntimeSettings, load_settings
+
+CONNECT_SECONDS = 0.5
+MAX_RETRY_SECONDS = 30.0
+"""Test requests can have side effects, so the time between them doubles up to this limit."""
+WATCH_SECONDS = 2.0
+TLS_WATCH_SECONDS = 10.0
+MAX_QUOTED_BYTES = 250
+SUCCESSES, REDIRECTS, REJECTIONS = range(200, 300), range(300, 400), range(400, 500)
+RESPONSES = MemoryBudget(16 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
+
+
+class RelayedModel(ServedModel):
+    """A revision that runs in another server. Once ready, it stays so, and failures are counted."""
+
+    upstream: Upstream
+
+    def __init__(self, wanted: ModelSettings, folder: Path) -> None:
+        """Paths in the settings are relative to `folder`."""
+        given = wanted.parameters
+        assert given.server is not None
+        super().__init__(wanted.name, given.extra)
+        self.server = given.server
+        self.base_path = f"/v2/models/{wanted.name}/server"
+        self.server_path = (self.server.request.server_path or self.server.request.path).encode()
+        self.relay: RelayService | None = None
+        self._has_sample = "uri" in given.model_fields_set and bool(given.uri)
+        self._secret = folder / given.credentials if given.credentials else None
+        self._interface = ""
+
+    @override
+    async def load(self, folder: Path) -> None:
+        """Read the Secret and the sample in `folder`, and start waiting for the server."""
+        try:
+            self.settings = load_settings(self._extra, name=self.name, environ=os.environ)
+            self.upstream = Upstream(self.server.url, self._read_credentials())
+            sample = folder if self._has_sample else None
+            self.relay = await asyncio.to_thread(RelayService, self.server, self.settings, sample)
+        except (ServingError, PackageError, OSError) as error:
+            self.refuse(error)
+        else:
+            self.inputs = describe_inputs(self.relay.package.contract) if sample else []
+            self._waiting = asyncio.create_task(self._follow_server(self.relay, self.settings))
+
+    @override
+    async def predict(self, request: Request) -> Response:
+        path = self.base_path + self.server.request.path
+        raise HttpError(
+            HTTPStatus.NOT_FOUND, f"this model has its own API; send requests to {path}"
+        )
+
+    @override
+    def describe(self) -> dict[str, str]:
+        problems = self.relay.problems if self.relay else None
+        return super().describe() | build_parameters(
+            engine="relay",
+            interface=self._interface,
+            waiting=problems.waiting if problems else "",
+            problem=problems.latest if problems else "",
+        )
+
+    @override
+    async def unload(self) -> None:
+        await super().unload()
+        if self.relay is not None:
+            self.upstream.close_idle(0)
+            await asyncio.to_thread(self.relay.close)
+
+    def describe_status(self, status: int) -> UpstreamError:
+        """Return the error for a status without predictions. Callers may cause a rejection."""
+        problem = f"responded with HTTP {status}"
+        if status in REDIRECTS:
+            hint = "redirects are not followed, so correct the URL or the path"
+            return UpstreamError(problem, hint=hint, code="UpstreamRedirected")
+        if status == HTTPStatus.UNAUTHORIZED and self.upstream.credentials.headers:
+            hint = "check the credentials in the Secret"
+            return UpstreamError(problem, hint=hint, code="UpstreamFailed")
+        if status in REJECTIONS and status != HTTPStatus.TOO_MANY_REQUESTS:
+            return UpstreamError(problem, code="UpstreamRejected")
+        return UpstreamError(problem, code="UpstreamFailed")
+
+    def hide_credentials(self, error: UpstreamError, reply: Reply) -> UpstreamError:
+        """Return an error that does not quote the response, if that may repeat the credentials."""
+        credentials = self.upstream.credentials
+        is_opaque = credentials.headers and b"content-encoding" in dict(reply.headers)
+        if is_opaque or credentials.occur_in(reply.body):
+            problem = f"responded with HTTP {reply.status} and no predictions ({error.code})"
+            return UpstreamError(problem, code=error.code)
+        return error
+
+    async def _follow_server(self, relay: RelayService, settings: RuntimeSettings) -> None:
+        interface = relay.package.describe_interface() | await self._wait_for_server(relay)
+        INTERFACES.publish(settings, interface)
+        self._interface, self.ready = json.dumps(interface), True
+        relay.problems.set_waiting("")
+        checked_at, problem = time.monotonic(), ""
+        quiet = TLS_WATCH_SECONDS if self.upstream.is_encrypted else WATCH_SECONDS / 2
+        while True:
+            await asyncio.sleep(WATCH_SECONDS)
+            self._rotate_credentials(relay)
+            self.upstream.close_idle()
+            relay.problems.expire()
+            if problem or time.monotonic() - max(checked_at, self.upstream.answered_at) > quiet:
+                checked_at, earlier, problem = time.monotonic(), problem, await self._find_outage()
+                relay.problems.set_waiting(earlier and problem)  # one failure may be a restart
+
+    async def _wait_for_server(self, relay: RelayService) -> dict[str, Any]:
+        """Return what the test request adds to the interface."""
+        body, pause = self.server.request.example.encode(), CONNECT_SECONDS
+        while True:
+            try:
+                await self.upstream.check_connection()
+                return {"example": await self._send_example(relay, body)} if body else {}
+            except (UpstreamError, HttpError) as error:
+                is_down = isinstance(error, UpstreamError) and error.code == "UpstreamUnreachable"
+                action = f"fails the test request to {self.server_path.decode()}: it "
+                relay.problems.set_waiting(f"{'' if is_down else action}{error}")
+                pause = CONNECT_SECONDS if is_down else min(2 * pause, MAX_RETRY_SECONDS)
+            await asyncio.sleep(pause)
+            self._rotate_credentials(relay)
+
+    async def _send_example(self, relay: RelayService, body: bytes) -> dict[str, Any]:
+        if not relay.problems.waiting:
+            relay.problems.set_waiting("has not responded to the test request yet")
+        headers = [(b"content-type", JSON), (b"accept", b"*/*"), (b"user-agent", b"sluice-relay")]
+        seconds = self.server.request.timeout_seconds
+        with Share(RESPONSES) as share:
+            reply = await self.upstream.send(
+                "POST", self.server_path, headers, body, seconds, share
+            )
+        if reply.status not in SUCCESSES:
+            found = self.describe_status(reply.status)
+            text = " ".join(reply.body[:MAX_QUOTED_BYTES].decode(errors="replace").split())
+            problem = f"{found.problem} {text}".strip()
+            error = UpstreamError(problem, hint=found.hint, code=found.code)
+            raise self.hide_credentials(error, reply)
+        try:
+            return await asyncio.to_thread(relay.describe_example, body, reply)
+        except UpstreamError as error:
+            raise self.hide_credentials(error, reply) from None
+
+    async def _find_outage(self) -> str:
+        try:
+            await self.upstream.check_connection()
+        except UpstreamError as error:
+            return str(error)
+        return ""
+
+    def _read_credentials(self) -> Credentials:
+        return read_credentials(self._secret, self.server.url) if self._secret else Credentials()
+
+    def _rotate_credentials(self, relay: RelayService) -> None:
+        """Keep the current credentials if the Secret is invalid, as it is while being rewritten."""
+        try:
+            if (found := self._read_credentials()) != self.upstream.credentials:
+                old, self.upstream = self.upstream, Upstream(self.server.url, found)
+                seconds = self.server.request.timeout_seconds
+                asyncio.get_running_loop().call_later(seconds, old.close_idle, 0)
+        except SettingsError as error:
+            problem = f"still gets the previous credentials, because {error}"
+            relay.problems.report(UpstreamError(problem, code=error.code))

@@ -1,0 +1,281 @@
+"""Reads the rows and predictions of forwarded requests, and records them."""
+
+import hashlib
+import json
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from sluice_ledger.records import Target, canonical_text
+from sluice_package.extraction import (
+    Expression,
+    PredictionReader,
+    UnreadableBodyError,
+    count_rows,
+    guess_row_counts,
+    read_rows,
+)
+from sluice_package.portable.columns import Columns
+from sluice_package.portable.problems import format_names
+from sluice_package.portable.spelling import has_lost_digits
+from sluice_package.subjects import find_subject_column
+
+from sluice_serving.errors import HttpError, RejectedRequestError, SettingsError
+from sluice_serving.http_body import MAX_SMALL_BYTES, BodyTooLargeError, decompress
+from sluice_serving.input_histogram import InputHistogram
+from sluice_serving.json_rows import NamedColumns, RecordRows
+from sluice_serving.limits import read_body_limit
+from sluice_serving.metrics import RequestMetrics, register_histogram
+from sluice_serving.model_service import check_request_id
+from sluice_serving.predictor import Predictions
+from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
+from sluice_serving.relay.bodies import parse_document
+from sluice_serving.relay.problems import Problems
+from sluice_serving.relay.sample import build_package
+from sluice_serving.relay.settings import RelaySettings
+from sluice_serving.relay.upstream import Reply, UpstreamError
+from sluice_serving.request_id import RequestIdentity, identify_request
+from sluice_serving.request_parser import RequestParser
+from sluice_serving.row_subjects import Digests, SubjectFinder
+from sluice_serving.segment_tagger import SegmentTagger
+from sluice_serving.settings import RuntimeSettings
+from sluice_serving.traffic_recorder import TrafficRecorder
+
+MAX_FIELDS = 50
+_NO_ROWS = NamedColumns({})
+_ANY_SPELLING = {
+    "default": {"omitted": True, "booleans": True, "true": ("true", "1"), "false": ("false", "0")},
+    "columns": {},
+}
+"""The server has accepted the request, so optional fields and numbers in strings are valid."""
+
+
+@dataclass(slots=True)
+class _Request:
+    """What could be read from a request."""
+
+    rows: RecordRows | NamedColumns
+    counts: Collection[int] = ()
+    columns: Columns | None = None
+    request_id: str = ""
+    problem: str = ""
+    """Why a part is missing, without any value of the request."""
+    unfit: tuple[str, ...] = ()
+    """The inputs whose values do not fit the sample."""
+
+
+class RelayService:
+    """The relay's counterpart of `ModelService`."""
+
+    def __init__(
+        self, server: RelaySettings, settings: RuntimeSettings, sample: Path | None
+    ) -> None:
+        """Check the spec against the sample and the example, and start recording.
+
+        Raises:
+            PackageError: An expression or the sample is invalid.
+            SettingsError: The example does not fit them.
+        """
+        self._settings, request = settings, server.request
+        self._reader = reader = PredictionReader(server.response)
+        self._rows = Expression("request.rows", request.rows) if request.rows else None
+        self._id = Expression("request.id", request.id) if request.id else None
+        self.package = package = build_package(server, reader, sample)
+        self.metrics = RequestMetrics(settings.deployment, settings.revision)
+        self.problems = Problems(settings, server.url)
+        self.limit = read_body_limit()
+        self._names = [one.name for one in package.contract.input.columns] if sample else []
+        self._parser = RequestParser(package.contract, package.profile, _ANY_SPELLING)
+        self._fixed_rows: set[int] = set()
+        """The number of predictions for a single record, such as the days of a forecast."""
+        if request.example:
+            self._check_example(request.example.encode())
+        histogram = InputHistogram(package.profile, package.contract)
+        self._histogram = register_histogram(settings, histogram)
+        self._tagger = SegmentTagger(settings, package)
+        self._subjects = SubjectFinder(find_subject_column(package), self._names)
+        self._recorders: tuple[PredictionRecorder, TrafficRecorder] | None = None
+        if settings.records_predictions:
+            target = Target(
+                deployment=settings.deployment,
+                revision=settings.revision,
+                classes=reader.classes,
+                are_texts=reader.are_texts,
+            )
+            traffic = TrafficRecorder(settings, package, self._tagger, has_inputs=bool(sample))
+            self._recorders = PredictionRecorder(settings, target), traffic
+        for recorder in self._recorders or ():
+            recorder.start()
+
+    def record(
+        self,
+        identity: RequestIdentity,
+        headers: Mapping[bytes, bytes],
+        body: bytes,
+        reply: Reply,
+        most: int,
+    ) -> None:
+        """Record the predictions of a successful response, and set the ID that they have.
+
+        Raises:
+            BodyTooLargeError: A decompressed body exceeds `most`, which is less than `limit`.
+            UpstreamError: The response is unreadable.
+        """
+        request = self._read_request(body, headers, most)
+        answer = self._read_response(reply, request.counts, most)[1]
+        identity.request_id = request.request_id or identity.request_id
+        if identity.fallback or not answer.predictions:
+            return
+        if request.columns is not None:
+            self._histogram.add(request.columns, copy=False)
+        if self._recorders:
+            self._record(identity, request, answer, *self._recorders)
+        if request.problem:
+            self.problems.count_unreadable_request(request.problem)
+
+    def describe_example(self, body: bytes, reply: Reply) -> dict[str, Any]:
+        """Return the form of the response to `request.example`, for comparing revisions.
+
+        Raises:
+            UpstreamError: The response is unreadable.
+        """
+        counts = self._read_request(body, {}, self.limit).counts
+        is_open = self._rows is None and counts == {1}
+        document, answer = self._read_response(reply, () if is_open else counts, self.limit)
+        self._fixed_rows = {len(answer.predictions)} - {1} if is_open else set()
+        sent = json.dumps(parse_document(body, {}), sort_keys=True).encode()
+        first = document[0] if type(document) is list and document else document
+        has_fields = type(first) is dict and len(first) <= MAX_FIELDS
+        return {
+            "request": hashlib.sha256(sent).hexdigest()[:16],
+            "rows": len(answer.predictions),
+            "fields": sorted(name[:64] for name in first) if has_fields else None,
+        }
+
+    def close(self) -> None:
+        """Flush predictions to the spool and summaries to the ledger."""
+        for recorder in self._recorders or ():
+            recorder.close()
+
+    def _check_example(self, body: bytes) -> None:
+        request = self._read_request(body, {}, self.limit)
+        problem = request.problem or ("" if request.counts else "it is not JSON")
+        values = (one for name in self._names for one in request.rows.read_column(name))
+        if self._names and not problem and all(one is None for one in values):
+            problem = f"its rows have none of the sample's columns {format_names(self._names)}"
+        if problem:
+            raise SettingsError(f"request.example is unreadable: {problem}", code="InvalidSettings")
+
+    def _parse(self, body: bytes, headers: Mapping[bytes, bytes], most: int) -> Any:
+        if encoding := headers.get(b"content-encoding"):
+            try:
+                body = decompress(body, encoding.decode("latin-1"), most)
+            except BodyTooLargeError:
+                if most < self.limit:
+                    raise
+                problem = f"the body has more than {most} bytes after decompression"
+                raise UnreadableBodyError(problem, code="ResponseTooLarge") from None
+            except HttpError:
+                problem = "the body's content encoding is not valid gzip or deflate"
+                raise UnreadableBodyError(problem, code="InvalidUpstreamResponse") from None
+        return parse_document(body, headers)
+
+    def _read_response(
+        self, reply: Reply, counts: Collection[int], most: int
+    ) -> tuple[Any, Predictions]:
+        try:
+            document = self._parse(reply.body, dict(reply.headers), most)
+            return document, self._reader.read(document, counts)
+        except UnreadableBodyError as error:
+            is_guess = error.code == "WrongPredictionCount" and self._rows is None
+            hint = "set request.rows if that number of rows is wrong" if is_guess else ""
+            problem = f"sent an unreadable response: {error}"
+            raise UpstreamError(problem, hint=hint, code=error.code) from None
+
+    def _read_request(self, body: bytes, headers: Mapping[bytes, bytes], most: int) -> _Request:
+        request = _Request(_NO_ROWS)
+        try:
+            document = self._parse(body, headers, most)
+            if self._id:
+                _read_id(request, self._id, document)
+            if self._rows:
+                self._read_rows(request, self._rows.select(document), len(body))
+            else:
+                request.counts = guess_row_counts(document) | self._fixed_rows
+        except UnreadableBodyError as error:
+            request.problem = str(error) if self._rows or self._id else ""
+        except RejectedRequestError as error:
+            request.unfit = tuple(one.field for one in error.problems if one.field in self._names)
+            request.problem = f"its rows do not fit the sample in {format_names(request.unfit)}"
+        return request
+
+    def _read_rows(self, request: _Request, found: Any, size: int) -> None:
+        count = count_rows(found, len(self._names))
+        request.counts = (count,)
+        try:
+            rows = read_rows(found, self._names)
+        except UnreadableBodyError:
+            if self._names:
+                raise
+            return
+        request.rows = RecordRows(rows) if isinstance(rows, list) else NamedColumns(rows)
+        if self._names and size > count * MAX_SMALL_BYTES:  # the recorders limit rows, not bytes
+            request.problem = f"its rows have more than {MAX_SMALL_BYTES} bytes each"
+        elif self._names:
+            columns = self._parser.parse_columns(request.rows)
+            if len(columns[self._names[0]]) == count:
+                request.columns = columns
+            else:
+                request.problem = "its tensors do not match their shapes"
+
+    def _record(
+        self,
+        identity: RequestIdentity,
+        request: _Request,
+        answer: Predictions,
+        recorder: PredictionRecorder,
+        traffic: TrafficRecorder,
+    ) -> None:
+        rows, columns = len(answer.predictions), request.columns
+        mirrored = identity.mirrored or self._settings.mirrored
+        # Without columns, the tagger reads the values as they were sent.
+        tags = self._tagger.tag(request.rows, {"": np.empty(rows)} if columns is None else columns)
+        answered = AnsweredRequest(
+            *(identity.request_id, mirrored, answer, time.time(), tags),
+            subject=identity.subject,
+            row_subjects=self._find_subjects(identity, request, rows),
+        )
+        recorder.record(answered)
+        if mirrored:
+            return
+        if columns is not None:
+            traffic.record(answered, columns, None, traffic.inputs.read_extras(request.rows))
+        elif self._names:
+            traffic.record_refusal(rows, request.unfit, answered.at)
+        else:
+            traffic.record(answered, {})
+
+    def _find_subjects(
+        self, identity: RequestIdentity, request: _Request, rows: int
+    ) -> Digests | None:
+        try:
+            return self._subjects.find(identity, request.rows, rows)
+        except RejectedRequestError:
+            request.problem = "request.rows lacks its subject column, which `sluice erase` needs"
+            identity.subject_column = ""
+            return self._subjects.find(identity, request.rows, rows)
+
+
+def _read_id(request: _Request, expression: Expression, document: Any) -> None:
+    with suppress(UnreadableBodyError, RejectedRequestError):
+        found = expression.select(document)
+        if type(found) in {str, int, float} and not has_lost_digits(found) and found != "":
+            text = identify_request(canonical_text(found), {}).request_id
+            check_request_id(text, "id")
+            request.request_id = text
+            return
+    request.problem = f"{expression.name} selects no valid ID, so x-request-id is used"

@@ -1,0 +1,39 @@
+"""`parameters.server` of `model-settings.json`, which is a plain `spec.model`."""
+
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+from sluice_package.objective import Goal
+
+
+class _Section(BaseModel):
+    model_config = ConfigDict(frozen=True, alias_generator=to_camel)
+
+
+class RequestSettings(_Section):
+    """`spec.model.request`."""
+
+    path: str = "/predict"
+    server_path: str = ""
+    other_paths: tuple[str, ...] = ()
+    example: str = ""
+    rows: str = ""
+    id: str = ""
+    timeout_seconds: float = Field(default=15, gt=0)
+
+
+class ObjectiveSettings(_Section):
+    """`spec.model.objective`."""
+
+    goal: Goal
+    error_cap: float | None = Field(default=None, gt=0)
+
+
+class RelaySettings(_Section):
+    """The fields that the relay needs. It ignores the others."""
+
+    url: str = Field(pattern=r"^https?://[^@?#\s/][^@?#\s]*$")
+    request: RequestSettings = RequestSettings()
+    response: dict[str, Any] = Field(default_factory=dict)
+    objective: ObjectiveSettings | None = None

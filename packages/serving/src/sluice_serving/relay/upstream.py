@@ -1,0 +1,283 @@
+"""An HTTP/1.1 client for one server, which sends each request exactly once and as it is.
+
+General clients add headers, normalize paths, repeat requests and cost more CPU than the relay.
+"""
+
+import asyncio
+import os
+import ssl
+import time
+from collections import deque
+from http import HTTPStatus
+from typing import NamedTuple, TypeAlias, cast
+from urllib.parse import urlsplit
+
+import httptools
+from typing_extensions import override
+
+from sluice_serving.errors import ServingError, SettingsError
+from sluice_serving.http_body import MAX_SMALL_BYTES
+from sluice_serving.limits import BODY_BYTES, read_body_limit
+from sluice_serving.memory_budget import Share
+from sluice_serving.relay.credentials import AUTHORITY, Credentials
+
+IDLE_SECONDS = 0.75
+"""Far below the idle timeouts of servers (gunicorn: 2 s), so none closes as a request arrives."""
+CONNECT_SECONDS = 5.0
+MAX_HEAD_BYTES = 64 << 10
+_STATUSES, _ERRORS = range(200, 600), range(500, 600)
+Headers: TypeAlias = list[tuple[bytes, bytes]]
+
+
+class UpstreamError(ServingError):
+    """The server failed. The message continues a sentence that begins with its name."""
+
+    @property
+    def status(self) -> int:
+        """The status of the relay's response."""
+        is_late = self.code == "UpstreamTimeout"
+        return int(HTTPStatus.GATEWAY_TIMEOUT if is_late else HTTPStatus.BAD_GATEWAY)
+
+
+class Reply(NamedTuple):
+    """A complete response, whose header names are in lower case."""
+
+    status: int
+    headers: Headers
+    body: bytes
+
+
+class Upstream:
+    """Keeps connections to the server. Use it only from the event loop."""
+
+    def __init__(self, url: str, credentials: Credentials) -> None:
+        """Prepare the client, without connecting.
+
+        Raises:
+            SettingsError: The URL or the certificates are invalid.
+        """
+        try:
+            parts = urlsplit(url)
+            self.is_encrypted = parts.scheme == "https"
+            self._address = parts.hostname or "", parts.port or (443 if self.is_encrypted else 80)
+            self._address[0].encode("idna")
+        except ValueError as error:
+            raise SettingsError(f"{url} is invalid: {error}", code="InvalidSettings") from error
+        self.credentials = credentials
+        self.answered_at = 0.0
+        self._tls = _build_tls(credentials.authority) if self.is_encrypted else None
+        self._base = parts.path.rstrip("/").encode()
+        self._own = {b"host": parts.netloc.encode(), **credentials.headers}
+        self._own_lines = b"".join(b"%b: %b\r\n" % pair for pair in self._own.items())
+        self._limit = read_body_limit()
+        self._idle = deque[tuple[float, _Connection]]()
+
+    async def send(
+        self,
+        method: str,
+        target: bytes,
+        headers: Headers,
+        body: bytes,
+        seconds: float,
+        share: Share,
+    ) -> Reply:
+        """Send a request to a path below the base URL. `share` accounts for a large response.
+
+        Raises:
+            UpstreamError: There is no complete response in time.
+        """
+        lines = [b"%b: %b\r\n" % pair for pair in headers if pair[0] not in self._own]
+        if body or method in {"POST", "PUT", "PATCH"}:
+            lines.append(b"content-length: %d\r\n" % len(body))
+        start = b"%b %b%b HTTP/1.1\r\n" % (method.encode(), self._base, target)
+        began = time.monotonic()
+        link = self._take_idle(began) or await self._connect(min(seconds, CONNECT_SECONDS))
+        timer = link.loop.call_later(began + seconds - time.monotonic(), link.time_out, seconds)
+        try:
+            link.start(b"".join((start, self._own_lines, *lines, b"\r\n")), body)
+            reply = await link.read(share)
+        except BaseException:
+            link.transport.abort()
+            raise
+        finally:
+            timer.cancel()
+        self.answered_at = time.monotonic()
+        # After an exception, uvicorn closes the connection without announcing it.
+        if link.is_reusable and reply.status not in _ERRORS:
+            self._idle.append((self.answered_at, link))
+        else:
+            link.transport.abort()
+        return reply
+
+    async def check_connection(self) -> None:
+        """Connect without sending a request.
+
+        Raises:
+            UpstreamError: The server is unreachable, or its certificate is not trusted.
+        """
+        (await self._connect(CONNECT_SECONDS)).transport.close()
+
+    def close_idle(self, seconds: float = IDLE_SECONDS) -> None:
+        """Close the connections that have been idle for this long."""
+        while self._idle and time.monotonic() - self._idle[0][0] >= seconds:
+            self._idle.popleft()[1].transport.close()
+
+    def _take_idle(self, now: float) -> "_Connection | None":
+        while self._idle:
+            since, link = self._idle.pop()
+            if now - since < IDLE_SECONDS and not link.transport.is_closing():
+                return link
+            link.transport.close()
+        return None
+
+    async def _connect(self, seconds: float) -> "_Connection":
+        try:
+            async with asyncio.timeout(seconds):
+                _, link = await asyncio.get_running_loop().create_connection(
+                    lambda: _Connection(self._limit), *self._address, ssl=self._tls
+                )
+        except ssl.SSLCertVerificationError as error:
+            raise UpstreamError(
+                f"has an untrusted certificate ({error.verify_message})",
+                hint=f"put its CA in the key {AUTHORITY} of the Secret",
+                code="UpstreamUnreachable",
+            ) from None
+        except OSError as error:
+            is_refused = isinstance(error, ConnectionError) and error.errno
+            cause = os.strerror(error.errno or 0) if is_refused else str(error) or "no response"
+            raise UpstreamError(f"is unreachable ({cause})", code="UpstreamUnreachable") from None
+        return link
+
+
+def _build_tls(authority: str) -> ssl.SSLContext:
+    try:  # the comments of a bundle need not be ASCII
+        return ssl.create_default_context(
+            cadata=authority.encode("ascii", "replace").decode() or None
+        )
+    except ssl.SSLError:
+        problem = f"the key {AUTHORITY} of the Secret has no certificate in PEM format"
+        raise SettingsError(problem, code="InvalidRelaySecret") from None
+
+
+class _Connection(asyncio.Protocol):
+    """Has one request at a time. httptools calls the methods that begin with `on_`."""
+
+    transport: asyncio.Transport
+
+    def __init__(self, limit: int) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.is_reusable = False
+        self._limit = limit
+        self._parser = httptools.HttpResponseParser(self)
+        self._is_done, self._is_head = True, False
+        self._error: UpstreamError | None = None
+        self._progress: asyncio.Future[None] = self.loop.create_future()
+        self._headers: Headers = []
+        self._parts: list[bytes] = []
+        self._status = self._size = self._granted = self._overhead = 0
+
+    def start(self, head: bytes, body: bytes) -> None:
+        self._is_done = self.is_reusable = False
+        self._status = self._size = self._granted = self._overhead = 0
+        self._is_head = head.startswith(b"HEAD ")
+        if self.transport.is_closing():
+            self.connection_lost(None)
+        else:
+            self.transport.writelines((head, body))
+
+    async def read(self, share: Share) -> Reply:
+        try:
+            while not self._is_done:
+                self._progress = self.loop.create_future()
+                await self._progress
+                await self._grant(share)
+            if self._error:
+                raise self._error
+            return Reply(self._status, self._headers, b"".join(self._parts))
+        finally:
+            self._headers, self._parts, self._error = [], [], None
+
+    async def _grant(self, share: Share) -> None:
+        if self._size - self._granted > MAX_SMALL_BYTES and not self._error:
+            await share.take(self._size - self._granted)
+            self._granted = self._size
+            if not self.transport.is_closing():
+                self.transport.resume_reading()
+
+    def time_out(self, seconds: float) -> None:
+        action = "was still streaming its response" if self._status else "had not responded"
+        self._fail(f"{action} after {seconds:.3g} s", code="UpstreamTimeout")
+
+    @override
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        self._overhead += len(data)
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            self._fail("did not respond with valid HTTP/1.1", code="InvalidUpstreamResponse")
+        if self._overhead > MAX_HEAD_BYTES:
+            self._fail("sent more than 64 KiB of headers", code="ResponseTooLarge")
+        if self._size - self._granted > MAX_SMALL_BYTES and not self._is_done:
+            self.transport.pause_reading()
+            self._wake()
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        ends_here = {b"content-length", b"transfer-encoding"}.isdisjoint(dict(self._headers))
+        if self._status and ends_here and exc is None:
+            self._finish()
+        self._fail("closed the connection without a complete response", code="UpstreamDisconnected")
+
+    def on_message_begin(self) -> None:
+        if self._is_done:  # the next caller must not receive it
+            raise ValueError("a response without a request")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if not self._status:  # otherwise it is a trailer
+            self._headers.append((name.lower(), value.strip()))
+
+    def on_headers_complete(self) -> None:
+        if (status := self._parser.get_status_code()) in _STATUSES:
+            self._status = status
+            if self._is_head:  # the parser would wait for a body
+                self._finish()
+        elif status < _STATUSES.start:
+            self._headers = []
+        else:
+            raise ValueError("an unknown status")
+
+    def on_body(self, part: bytes) -> None:
+        self._size, self._overhead = self._size + len(part), 0
+        if self._size > self._limit:
+            self._fail(
+                f"sent more than {self._limit} bytes ({BODY_BYTES})", code="ResponseTooLarge"
+            )
+        elif self._parts and len(self._parts[-1]) < 1 << 10:  # tiny objects would waste memory
+            self._parts[-1] += part
+        elif not self._is_done:
+            self._parts.append(part)
+
+    def on_message_complete(self) -> None:
+        if self._status and not self._is_done:
+            is_sent = not self.transport.get_write_buffer_size()
+            self.is_reusable = is_sent and self._parser.should_keep_alive()
+            self._finish()
+
+    def _fail(self, problem: str, *, code: str) -> None:
+        if not self._is_done:
+            self._error = UpstreamError(problem, code=code)
+            self._finish()
+        self.is_reusable = False
+        self.transport.abort()
+
+    def _finish(self) -> None:
+        self._is_done = True
+        self._wake()
+
+    def _wake(self) -> None:
+        if not self._progress.done():
+            self._progress.set_result(None)
