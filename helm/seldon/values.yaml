@@ -197,6 +197,69 @@ server:
       cpu: '1'
       # Memory, in bytes.
       memory: 256Mi
+# Deployments with `model.url` or `model.image`. They need the Kubernetes backend.
+relay:
+  # Hosts that `model.url` can name, such as `fraud.shop:8080` or `https://*.ml.example.com`.
+  allowedHosts: []
+  # Registries or repository paths that `model.image` can name, such as `docker.io/acme`.
+  allowedImages: []
+  # Resources of the relay's container.
+  resources:
+    # Resource requests.
+    requests:
+      # CPU, in cores.
+      cpu: 50m
+      # Memory, in bytes.
+      memory: 192Mi
+    # Resource limits.
+    limits:
+      # CPU, in cores.
+      cpu: '2'
+      # Memory, in bytes.
+      memory: 1Gi
+  # The containers that run a deployment's `model.image`.
+  images:
+    # Resources of each container. `model.memory` can raise the memory.
+    resources:
+      # Resource requests.
+      requests:
+        # CPU, in cores.
+        cpu: 250m
+        # Memory, in bytes.
+        memory: 512Mi
+      # Resource limits.
+      limits:
+        # CPU, in cores.
+        cpu: '2'
+        # Memory, in bytes.
+        memory: 2Gi
+    # Devices of each container, such as `nvidia.com/gpu: 1`.
+    extendedResources: {}
+    # RuntimeClass of the Pods, for GPUs or a sandbox.
+    runtimeClassName: ''
+    # Allow writes only to `/tmp` and `/dev/shm`.
+    readOnlyRootFilesystem: true
+    # Scheduling, metadata and user ID. Empty scheduling rules default to those of `pod`.
+    pod:
+      # User and group ID of the processes, and group ID of the volumes.
+      runAsUser: 65532
+      # Additional Pod annotations.
+      annotations: {}
+      # Additional Pod labels.
+      labels: {}
+      # Node selector of the Pods.
+      nodeSelector: {}
+      # Tolerations of the Pods.
+      tolerations: []
+      # Affinity of the Pods. Replaces the chart's default affinity, if it has one.
+      affinity: {}
+      # Topology spread constraints of the Pods.
+      topologySpreadConstraints: []
+      # PriorityClass of the Pods.
+      priorityClassName: ''
+    # With `networkPolicy.enabled`, what the Pods can reach besides DNS and the charts' ledger and
+    # object store, as in a NetworkPolicy's `egress`.
+    egress: []
 # The ServerConfig `mlserver`, which is the template for per-revision Servers.
 serverConfig:
   # Create the ServerConfig. Leave it disabled if Seldon's own chart creates it from Sluice's values

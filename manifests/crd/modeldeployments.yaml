@@ -168,6 +168,41 @@ spec:
                     type: integer
                     maximum: 65535
                     minimum: 1
+                  command:
+                    description: Replaces the ENTRYPOINT and the CMD of `image`.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 32
+                  args:
+                    description: Replaces the CMD of `image`.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 32
+                  env:
+                    description: Environment variables of `image`.
+                    type: array
+                    items:
+                      description: An environment variable of an image.
+                      type: object
+                      required:
+                      - name
+                      - value
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          type: string
+                          maxLength: 128
+                          pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                        value:
+                          description: Its literal value. It appears in the status, so it must not be
+                            a secret.
+                          type: string
+                          maxLength: 512
+                    maxItems: 32
                   request:
                     description: The server's requests for predictions.
                     type: object
@@ -284,7 +319,7 @@ spec:
                   secretName:
                     description: Secret in the same namespace with the credentials for `uri` or `url`.
                       For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a file
-                      for each key.
+                      for each key. With `image`, it is for `sample`.
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2386,6 +2421,41 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: &id003
+                          - name
+                          - value
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2474,13 +2544,13 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: &id003
+                        required: &id004
                         - goal
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: &id004
+                            enum: &id005
                             - detect
                             - classify
                             - score
@@ -2499,7 +2569,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2558,6 +2628,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2646,12 +2749,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -2666,7 +2769,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2726,6 +2829,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2814,12 +2950,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -2834,7 +2970,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2893,6 +3029,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2981,12 +3150,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -3001,7 +3170,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -3100,10 +3269,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id005
+                  required: &id006
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id005
+                x-kubernetes-list-map-keys: *id006
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -3504,10 +3673,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id006
+                  required: &id007
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id006
+                x-kubernetes-list-map-keys: *id007
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -3622,6 +3791,39 @@ spec:
                               type: integer
                               maximum: 65535
                               minimum: 1
+                            command:
+                              description: Replaces the ENTRYPOINT and the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            args:
+                              description: Replaces the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            env:
+                              description: Environment variables of `image`.
+                              type: array
+                              items:
+                                description: An environment variable of an image.
+                                type: object
+                                required: *id003
+                                properties:
+                                  name:
+                                    description: Name of the variable.
+                                    type: string
+                                    maxLength: 128
+                                    pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                  value:
+                                    description: Its literal value. It appears in the status, so it must
+                                      not be a secret.
+                                    type: string
+                                    maxLength: 512
+                              maxItems: 32
                             request:
                               description: The server's requests for predictions.
                               type: object
@@ -3712,13 +3914,13 @@ spec:
                               description: 'What the server''s model is for. Default: as in `sample`,
                                 or else `classify` or `amount`.'
                               type: object
-                              required: *id003
+                              required: *id004
                               properties:
                                 goal:
                                   description: Finding a rare class, classifying, scoring, or estimating
                                     amounts.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 errorCap:
                                   description: For amounts, about the 99th percentile of the absolute
                                     errors.
@@ -3734,7 +3936,7 @@ spec:
                             secretName:
                               description: Secret in the same namespace with the credentials for `uri`
                                 or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                with a file for each key.
+                                with a file for each key. With `image`, it is for `sample`.
                               type: string
                               maxLength: 253
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -3833,6 +4035,39 @@ spec:
                               type: integer
                               maximum: 65535
                               minimum: 1
+                            command:
+                              description: Replaces the ENTRYPOINT and the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            args:
+                              description: Replaces the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            env:
+                              description: Environment variables of `image`.
+                              type: array
+                              items:
+                                description: An environment variable of an image.
+                                type: object
+                                required: *id003
+                                properties:
+                                  name:
+                                    description: Name of the variable.
+                                    type: string
+                                    maxLength: 128
+                                    pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                  value:
+                                    description: Its literal value. It appears in the status, so it must
+                                      not be a secret.
+                                    type: string
+                                    maxLength: 512
+                              maxItems: 32
                             request:
                               description: The server's requests for predictions.
                               type: object
@@ -3923,13 +4158,13 @@ spec:
                               description: 'What the server''s model is for. Default: as in `sample`,
                                 or else `classify` or `amount`.'
                               type: object
-                              required: *id003
+                              required: *id004
                               properties:
                                 goal:
                                   description: Finding a rare class, classifying, scoring, or estimating
                                     amounts.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 errorCap:
                                   description: For amounts, about the 99th percentile of the absolute
                                     errors.
@@ -3945,7 +4180,7 @@ spec:
                             secretName:
                               description: Secret in the same namespace with the credentials for `uri`
                                 or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                with a file for each key.
+                                with a file for each key. With `image`, it is for `sample`.
                               type: string
                               maxLength: 253
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4364,6 +4599,39 @@ spec:
                                 type: integer
                                 maximum: 65535
                                 minimum: 1
+                              command:
+                                description: Replaces the ENTRYPOINT and the CMD of `image`.
+                                type: array
+                                items:
+                                  type: string
+                                  maxLength: 512
+                                maxItems: 32
+                              args:
+                                description: Replaces the CMD of `image`.
+                                type: array
+                                items:
+                                  type: string
+                                  maxLength: 512
+                                maxItems: 32
+                              env:
+                                description: Environment variables of `image`.
+                                type: array
+                                items:
+                                  description: An environment variable of an image.
+                                  type: object
+                                  required: *id003
+                                  properties:
+                                    name:
+                                      description: Name of the variable.
+                                      type: string
+                                      maxLength: 128
+                                      pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                    value:
+                                      description: Its literal value. It appears in the status, so it
+                                        must not be a secret.
+                                      type: string
+                                      maxLength: 512
+                                maxItems: 32
                               request:
                                 description: The server's requests for predictions.
                                 type: object
@@ -4456,13 +4724,13 @@ spec:
                                 description: 'What the server''s model is for. Default: as in `sample`,
                                   or else `classify` or `amount`.'
                                 type: object
-                                required: *id003
+                                required: *id004
                                 properties:
                                   goal:
                                     description: Finding a rare class, classifying, scoring, or estimating
                                       amounts.
                                     type: string
-                                    enum: *id004
+                                    enum: *id005
                                   errorCap:
                                     description: For amounts, about the 99th percentile of the absolute
                                       errors.
@@ -4478,7 +4746,7 @@ spec:
                               secretName:
                                 description: Secret in the same namespace with the credentials for `uri`
                                   or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                  with a file for each key.
+                                  with a file for each key. With `image`, it is for `sample`.
                                 type: string
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4974,10 +5242,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id007
+                  required: &id008
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

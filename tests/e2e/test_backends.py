@@ -8,6 +8,7 @@ from support.nodes.load import Load
 from support.stack.backends import HALF, install_cluster
 from support.stack.image_pod import kubectl
 from support.stack.installation import BACKEND, NAMESPACE
+from support.stack.own_servers import URL, OwnServer, start_servers
 
 pytestmark = pytest.mark.timeout(1500)
 BACKENDS = [BACKEND] if BACKEND else ["SeldonV2", "Kubernetes"]
@@ -89,6 +90,65 @@ class TestTrouble:
         finally:
             kubectl(*in_gateway, "mv", "away", "next")
         served.until_phase("RolledBack")
+
+
+class TestOwnServers:
+    """A FastAPI application that knows nothing of Sluice, with the default backend type."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def own(cls, cluster):
+        with start_servers() as image, cluster.deployment("own", "SeldonV2") as served:
+            own = OwnServer(served=served, image=image)
+            own.apply_url("first")
+            assert served.until_phase("Healthy")["backend"] == "Kubernetes"
+            yield own
+
+    def test_an_unlisted_host_gets_no_object(self, own):
+        own.apply_url("unlisted", url="http://regions:8081")
+        status = own.until_outcome("RolledBack")
+        assert "seldon.relay.allowedHosts" in status["message"]
+        assert status["history"][-1]["revision"]["name"] not in str(list_objects("own"))
+
+    def test_a_worse_image_is_rolled_back_on_labels(self, own):
+        own.apply_image("worse", env=[{"name": "MODEL", "value": "guessing"}])
+        assert "accuracy" in own.judge("RolledBack")["message"]
+
+    def test_more_a_worse_url_is_rolled_back_on_labels(self, own):
+        own.apply_url("guessing")
+        assert "accuracy" in own.judge("RolledBack")["message"]
+
+    def test_more_a_secret_must_list_the_host(self, own):
+        own.write_secret(SLUICE_RELAY_TOKEN="open")
+        own.apply_url("locked", secretName="regions")
+        assert "SLUICE_RELAY_HOSTS" in own.until_outcome("RolledBack")["message"]
+
+    def test_more_an_equal_url_with_a_secret_is_promoted(self, own):
+        own.write_secret(SLUICE_RELAY_TOKEN="open", SLUICE_RELAY_HOSTS=URL)
+        own.apply_url("marked", url=f"{URL}/locked", secretName="regions")
+        own.judge("Promoted")
+
+    def test_more_an_image_that_never_listens(self, own):
+        own.apply_image("deaf", port=81)
+        own.served.until(lambda status: "127.0.0.1:81" in status["CandidateReady"]["message"])
+        own.apply_image("deaf", {"progressDeadline": "10s"}, port=81)
+        assert "127.0.0.1:81" in own.until_outcome("RolledBack")["message"]
+
+    def test_more_an_image_that_cannot_be_pulled(self, own):
+        own.apply_image("absent", image=f"acme/absent@sha256:{0:064}")
+        own.served.until(lambda status: "ImagePull" in status["CandidateReady"]["message"])
+
+    def test_more_an_image_that_needs_root(self, own):
+        own.apply_image("root", command=["touch"], args=["/$(HOME)"])
+        assert "'/$(HOME)': Read-only file system" in own.until_outcome("RolledBack")["message"]
+
+    def test_more_an_equal_image_is_promoted_and_restarts_without_errors(self, own):
+        own.apply_image("equal", port=9000, args=["uvicorn", "app:app", "--port=9000"])
+        selector = f"-lsluice.dev/revision={own.judge('Promoted')['stable']['name']}"
+        old = kubectl("get", "pods", "-n", NAMESPACE, selector, "-oname")
+        kubectl("rollout", "restart", "deployment", "-n", NAMESPACE, selector)
+        while old in kubectl("get", "pods", "-n", NAMESPACE, selector, "-oname"):
+            own.ask_and_label()
 
 
 class TestClients(ClientContract):

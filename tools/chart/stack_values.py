@@ -5,6 +5,7 @@ from types import MappingProxyType
 from typing import Annotated, Any, Literal
 
 from pydantic import Field
+from sluice_base.allowlist import HOST_ENTRY, IMAGE_ENTRY
 
 from tools.chart.data_values import (
     LedgerValues,
@@ -22,7 +23,9 @@ from tools.chart.part import (
     Disruption,
     Filled,
     Image,
+    Name,
     Part,
+    Pod,
     PodMonitor,
     Resources,
     SecretKeys,
@@ -117,6 +120,37 @@ class ModelServer(Part):
     """Resources of rclone, which downloads model packages (ServerConfig only)."""
 
 
+class ModelImages(Part):
+    """The containers that run a deployment's `model.image`."""
+
+    resources: Resources = sized("250m", "512Mi", "2", "2Gi")
+    """Resources of each container. `model.memory` can raise the memory."""
+    extended_resources: dict[str, Count] = Field(default={})
+    """Devices of each container, such as `nvidia.com/gpu: 1`."""
+    runtime_class_name: Name = ""
+    """RuntimeClass of the Pods, for GPUs or a sandbox."""
+    read_only_root_filesystem: bool = True
+    """Allow writes only to `/tmp` and `/dev/shm`."""
+    pod: Pod = Pod()
+    """Scheduling, metadata and user ID. Empty scheduling rules default to those of `pod`."""
+    egress: tuple[dict[str, Any], ...] = ()
+    """With `networkPolicy.enabled`, what the Pods can reach besides DNS and the charts' ledger and
+    object store, as in a NetworkPolicy's `egress`."""
+
+
+class Relay(Part):
+    """Deployments with `model.url` or `model.image`. They need the Kubernetes backend."""
+
+    allowed_hosts: tuple[Annotated[str, Field(pattern=HOST_ENTRY)], ...] = ()
+    """Hosts that `model.url` can name, such as `fraud.shop:8080` or `https://*.ml.example.com`."""
+    allowed_images: tuple[Annotated[str, Field(pattern=IMAGE_ENTRY)], ...] = ()
+    """Registries or repository paths that `model.image` can name, such as `docker.io/acme`."""
+    resources: Resources = sized("50m", "192Mi", "2", "1Gi")
+    """Resources of the relay's container."""
+    images: ModelImages = ModelImages()
+    """The containers that run a deployment's `model.image`."""
+
+
 class ServerConfig(Part):
     """The ServerConfig `mlserver`, which is the template for per-revision Servers."""
 
@@ -160,6 +194,8 @@ class SeldonValues(Chart):
     """The Envoy that clients call. It proxies to Seldon's and retries if no server responded."""
     server: ModelServer = ModelServer()
     """Model servers that run the Sluice runtime."""
+    relay: Relay = Relay()
+    """Deployments with `model.url` or `model.image`. They need the Kubernetes backend."""
     server_config: ServerConfig = ServerConfig()
     """The ServerConfig `mlserver`, which is the template for per-revision Servers."""
     packages: Packages = Packages()

@@ -1,4 +1,4 @@
-{{- /* The Kubernetes backend: the PodTemplate from which the operator builds a Deployment for each revision. */ -}}
+{{- /* The Kubernetes backend: the PodTemplates from which the operator builds a Deployment for each revision. */ -}}
 {{- if include "sluice.hasKubernetes" . }}
 {{- if not (and .Values.gateway.install (include "seldon.gatewayEnforces" .)) }}
 {{- fail "seldon: the Kubernetes backend needs a gateway that the operator configures; set gateway.install and gateway.enforce, with Envoy 1.40 or later" }}
@@ -6,18 +6,45 @@
 {{- $name := "sluice-model-server" }}
 {{- $selector := dict "app.kubernetes.io/name" $name }}
 {{- $metadata := dict "name" $name "namespace" .Release.Namespace "labels" (merge (dict) $selector (include "sluice.labels" . | fromYaml)) }}
+{{- $relay := .Values.relay }}
+{{- $imageLabel := dict "sluice.dev/runs-image" "true" }}
+{{- $imageMetadata := merge (dict "name" "sluice-model-image") $metadata }}
+{{- range $kind := list "server" "url" "image" }}
+{{- $isImage := eq $kind "image" }}
+{{- $resources := eq $kind "server" | ternary $.Values.server.resources $relay.resources }}
+{{- $account := empty $.Values.serviceAccountAnnotations | ternary "default" (include "seldon.account" $) }}
+{{- $own := dict "Values" (pick $.Values "pod" "imagePullSecrets" "global") }}
+{{- if $isImage }}
+{{- /* Cloud identities are granted to whole Pods, by account, label or annotation, so an image inherits none of them. */}}
+{{- $account = $imageMetadata.name }}
+{{- $pod := deepCopy $relay.images.pod }}
+{{- range $key, $value := omit $.Values.pod "labels" "annotations" }}{{ $_ := set $pod $key (default $value (get $pod $key)) }}{{ end }}
+{{- $_ := set $own.Values "pod" (merge (dict "labels" (deepCopy $imageLabel)) $pod) }}
+{{- end }}
+{{- $spec := include "sluice.pod" (list $own $account 0) | fromYaml }}
+{{- if $isImage }}
+{{- /* Many images listen on port 80. The `restricted` Pod Security Standard allows this setting. */}}
+{{- $_ := set $spec.securityContext "sysctls" (list (dict "name" "net.ipv4.ip_unprivileged_port_start" "value" "0")) }}
+{{- with $relay.images.runtimeClassName }}{{ $_ := set $spec "runtimeClassName" . }}{{ end }}
+{{- end }}
+{{- with $ }}
+---
 apiVersion: v1
 kind: PodTemplate
 metadata:
-  {{- toYaml $metadata | nindent 2 }}
+  {{- merge (dict "name" (printf "sluice-model-%s" $kind)) $metadata | toYaml | nindent 2 }}
   annotations:
+    {{- if eq $kind "server" }}
     sluice.dev/capabilities: {{ join "," .Values.server.capabilities | quote }}
+    {{- else }}
+    sluice.dev/allowed: {{ ternary $relay.allowedImages $relay.allowedHosts $isImage | join " " | quote }}
+    {{- end }}
 template:
   metadata:
-    labels: {{- merge (dict) $selector (dict "app.kubernetes.io/part-of" "sluice") .Values.pod.labels | toYaml | nindent 6 }}
-    annotations: {{- include "sluice.annotations" (list . "metrics") | nindent 6 }}
+    labels: {{- merge (dict) $selector (dict "app.kubernetes.io/part-of" "sluice") $own.Values.pod.labels | toYaml | nindent 6 }}
+    annotations: {{- include "sluice.annotations" (list $own "metrics") | nindent 6 }}
   spec:
-    {{- include "sluice.pod" (list . (empty .Values.serviceAccountAnnotations | ternary "default" (include "seldon.account" .)) 0) | nindent 4 }}
+    {{- toYaml $spec | nindent 4 }}
     # For the preStop hook, the last requests, and 60 s of delivering predictions to the ledger.
     terminationGracePeriodSeconds: 100
     initContainers:
@@ -39,10 +66,25 @@ template:
             valueFrom: {secretKeyRef: {name: {{ tpl .credentials.name $ }}, key: {{ .credentials.secretKey }}}}
           {{- end }}
           {{- end }}
-        resources: {{- toYaml .Values.server.resources | nindent 10 }}
+        resources: {{- toYaml $resources | nindent 10 }}
         securityContext: {{- include "sluice.containerSecurity" . | nindent 10 }}
         volumeMounts:
           - {name: model, mountPath: /mnt/model}
+      {{- if $isImage }}
+      # A sidecar stops only after the relay has drained. The operator replaces the image.
+      - name: image
+        image: {{ include "sluice.image" (list . .Values.server.image) }}
+        imagePullPolicy: {{ .Values.server.image.pullPolicy }}
+        restartPolicy: Always
+        terminationMessagePolicy: FallbackToLogsOnError
+        # The user ID is not in the image's /etc/passwd.
+        env: [{name: HOME, value: /tmp}, {name: USER, value: model}]
+        resources: {{- merge (dict "limits" (deepCopy $relay.images.extendedResources)) $relay.images.resources | toYaml | nindent 10 }}
+        securityContext: {{- set (include "sluice.containerSecurity" . | fromYaml) "readOnlyRootFilesystem" $relay.images.readOnlyRootFilesystem | toYaml | nindent 10 }}
+        volumeMounts:
+          - {name: image-tmp, mountPath: /tmp}
+          - {name: image-shm, mountPath: /dev/shm}
+      {{- end }}
     containers:
       - name: model-server
         image: {{ include "sluice.image" (list . .Values.server.image) }}
@@ -55,11 +97,11 @@ template:
           {{- if .Values.ledgerToken.existingSecret }}
           - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
           {{- end }}
-          {{- include "seldon.featureStore" . | indent 8 }}
+          {{- if eq $kind "server" }}{{ include "seldon.featureStore" . | indent 8 }}{{ end }}
           {{- with include "sluice.telemetry" . }}{{ trim . | nindent 10 }}{{ end }}
         ports:
-          - {name: http, containerPort: 9000}
-          - {name: metrics, containerPort: 8082}
+          - {name: http, containerPort: {{ ternary 29000 9000 $isImage }}}
+          - {name: metrics, containerPort: {{ ternary 29082 8082 $isImage }}}
         startupProbe:
           httpGet: {path: /v2/health/ready, port: http}
           periodSeconds: 1
@@ -76,7 +118,7 @@ template:
           failureThreshold: 6
         # The Service takes up to 5 s to remove this Pod, and the gateway keeps a connection for 5 s.
         lifecycle: {preStop: {sleep: {seconds: 10}}}
-        resources: {{- toYaml .Values.server.resources | nindent 10 }}
+        resources: {{- toYaml $resources | nindent 10 }}
         securityContext: {{- include "sluice.containerSecurity" . | nindent 10 }}
         volumeMounts:
           - {name: model, mountPath: /mnt/model, readOnly: true}
@@ -85,7 +127,47 @@ template:
       - name: model
         emptyDir: {}
       {{- include "seldon.volumes" . | nindent 6 }}
+      {{- if $isImage }}
+      - name: image-tmp
+        emptyDir: {}
+      - name: image-shm
+        emptyDir: {medium: Memory}
+      {{- end }}
+{{- end }}
+{{- end }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- toYaml $imageMetadata | nindent 2 }}
+automountServiceAccountToken: false
 {{- if .Values.networkPolicy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- toYaml $imageMetadata | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {{- toYaml $imageLabel | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "seldon.gatewayLabels" . | nindent 14 }}
+      ports: [{port: 29000}]
+    - from: {{- toYaml .Values.networkPolicy.observers | nindent 8 }}
+      ports: [{port: 29082}]
+  egress:
+    - ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+    {{- range $chart, $port := dict "ledger" 8080 "object-store" 8333 }}
+    - to:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels: {app.kubernetes.io/name: {{ $chart }}, app.kubernetes.io/part-of: sluice}
+      ports: [{port: {{ $port }}}]
+    {{- end }}
+    {{- with $relay.images.egress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -93,6 +175,7 @@ metadata: {{- toYaml $metadata | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
+    matchExpressions: [{key: sluice.dev/runs-image, operator: DoesNotExist}]
   policyTypes: [Ingress]
   ingress:
     - from:
@@ -117,4 +200,6 @@ spec:
       interval: {{ .interval }}
       relabelings: {{- include "seldon.scraped" $ | nindent 8 }}
 {{- end }}{{- end }}
+{{- else if or (.Values.relay).allowedHosts (.Values.relay).allowedImages }}
+{{- fail "seldon: relay: URLs and images run on the Kubernetes backend; set global.backend to Both, which leaves other deployments on Seldon" }}
 {{- end }}

@@ -23,7 +23,8 @@
 {{- with .Subcharts.seldon }}{{- if .Values.networkPolicy.enabled }}
 {{- $_ := set $targets "servers" (list (dict "matchExpressions" (list (dict "key" "seldon-server-name" "operator" "Exists"))) (list 9006 8082)) }}
 {{- if include "sluice.hasKubernetes" . }}
-{{- $_ := set $targets "model-servers" (list (dict "matchLabels" (dict "app.kubernetes.io/name" "sluice-model-server")) (list 8082)) }}
+{{- $_ := set $targets "model-servers" (list (dict "matchLabels" (dict "app.kubernetes.io/name" "sluice-model-server") "matchExpressions" (list (dict "key" "sluice.dev/runs-image" "operator" "DoesNotExist"))) (list 8082)) }}
+{{- $_ := set $targets "model-images" (list (dict "matchLabels" (dict "sluice.dev/runs-image" "true")) (list 29082)) }}
 {{- end }}
 {{- end }}{{- end }}
 {{- range $name, $target := $targets }}

@@ -171,8 +171,8 @@ def pods(objects: Sequence[Object]) -> Iterator[tuple[str, Object]]:
     for one in objects:
         if one["kind"] in WORKLOADS:
             yield f"{one['kind']} {one['metadata']['name']}", one["spec"]["template"]["spec"]
-        if one["kind"] == "PodTemplate" and one["metadata"]["name"] == "sluice-model-server":
-            yield "PodTemplate sluice-model-server", one["template"]["spec"]
+        if one["kind"] == "PodTemplate" and one["metadata"]["name"].startswith("sluice-model-"):
+            yield f"PodTemplate {one['metadata']['name']}", one["template"]["spec"]
         if one["kind"] == "ServerConfig":
             yield f"ServerConfig {one['metadata']['name']}", one["spec"]["podSpec"]
         if one["kind"] == "Server":

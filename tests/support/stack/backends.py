@@ -31,6 +31,9 @@ SETTINGS = (
     f"global.backend={BACKEND or 'Both'}",
     "operator.replicas=1,operator.settings.checkpointSeconds=1",
     "seldon.server.resources.requests.cpu=100m",
+    *["seldon.relay.allowedHosts={regions:8080},seldon.relay.allowedImages={docker.io/acme}"]
+    * (BACKEND != "SeldonV2"),
+    "seldon.relay.images.resources.requests.cpu=50m,seldon.networkPolicy.enabled=true",
 )
 HALF = {
     "strategy": {"type": "Canary", "ungated": True, "steps": [{"setWeight": 50}, {"pause": {}}]},
@@ -74,7 +77,10 @@ class Served:
 
     def apply(self, uri: str, policy: dict = HALF, **model: object) -> None:
         """Apply it, and wait until the status describes this spec."""
-        spec = {"model": {"uri": uri, "requirements": ["sluice"], **model}, "backend": self.backend}
+        self.apply_model({"uri": uri, "requirements": ["sluice"], **model}, policy)
+
+    def apply_model(self, model: dict, policy: dict) -> None:
+        spec = {"model": model, "backend": self.backend}
         self.cluster.stack.apply(HEAD | {"metadata": {"name": self.name}, "spec": spec | policy})
         generation = self.cluster.stack.get("modeldeployment", self.name)["metadata"]["generation"]
         self.until(lambda status: status["observedGeneration"] == generation)

@@ -6,9 +6,11 @@ from sluice_base.allowlist import format_host, is_image_listed, is_url_listed
 HOSTS = {
     "fraud.shop": (
         "http://fraud.shop https://FRAUD.Shop/v2 http://fraud.shop:80 https://fraud.shop:443",
-        "http://fraud.shop:8080 http://fraud.shop:443 http://fraud.shop:0 http://fraud.shop."
-        " http://xfraud.shop http://a.fraud.shop http://fraud.shop.example ftp://fraud.shop"
-        " http://fraud.shop@example http://example/fraud.shop http://fraud.shop:65616",
+        (
+            "http://fraud.shop:8080 http://fraud.shop:443 http://fraud.shop:0 http://fraud.shop."
+            " http://xfraud.shop http://a.fraud.shop http://fraud.shop.example ftp://fraud.shop"
+            " http://fraud.shop@example http://example/fraud.shop http://fraud.shop:65616"
+        ),
     ),
     "Fraud.shop.:8080": ("http://fraud.shop.:8080", "http://fraud.shop:8080 http://fraud.shop."),
     "https://fraud.shop": ("https://fraud.shop", "http://fraud.shop http://fraud.shop:443"),

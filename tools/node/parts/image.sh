@@ -139,6 +139,14 @@ qualify() { # qualify REFERENCE: print the full name, under which the kubelet lo
   esac
 }
 
+name_by_digest() { # name_by_digest REFERENCE: a pull would add this name, but an import does not
+  local name digest
+  name=$(qualify "$1")
+  digest=$(containers images ls "name==$name" | awk 'NR == 2 {print $3}')
+  [ -n "$digest" ] || fail "$1 is not loaded: build or load it first"
+  containers images tag --force "$name" "${name%:*}@$digest"
+}
+
 read_manifest() { # read_manifest NAME: print the manifest of containerd's image, if it has one
   local digest
   digest=$(containers images ls "name==$1" | awk 'NR == 2 {print $3}')

@@ -170,6 +170,41 @@ spec:
                     type: integer
                     maximum: 65535
                     minimum: 1
+                  command:
+                    description: Replaces the ENTRYPOINT and the CMD of `image`.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 32
+                  args:
+                    description: Replaces the CMD of `image`.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 32
+                  env:
+                    description: Environment variables of `image`.
+                    type: array
+                    items:
+                      description: An environment variable of an image.
+                      type: object
+                      required:
+                      - name
+                      - value
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          type: string
+                          maxLength: 128
+                          pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                        value:
+                          description: Its literal value. It appears in the status, so it must not be
+                            a secret.
+                          type: string
+                          maxLength: 512
+                    maxItems: 32
                   request:
                     description: The server's requests for predictions.
                     type: object
@@ -286,7 +321,7 @@ spec:
                   secretName:
                     description: Secret in the same namespace with the credentials for `uri` or `url`.
                       For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a file
-                      for each key.
+                      for each key. With `image`, it is for `sample`.
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2388,6 +2423,41 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: &id003
+                          - name
+                          - value
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2476,13 +2546,13 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: &id003
+                        required: &id004
                         - goal
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: &id004
+                            enum: &id005
                             - detect
                             - classify
                             - score
@@ -2501,7 +2571,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2560,6 +2630,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2648,12 +2751,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -2668,7 +2771,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2728,6 +2831,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2816,12 +2952,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -2836,7 +2972,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -2895,6 +3031,39 @@ spec:
                         type: integer
                         maximum: 65535
                         minimum: 1
+                      command:
+                        description: Replaces the ENTRYPOINT and the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      args:
+                        description: Replaces the CMD of `image`.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 512
+                        maxItems: 32
+                      env:
+                        description: Environment variables of `image`.
+                        type: array
+                        items:
+                          description: An environment variable of an image.
+                          type: object
+                          required: *id003
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              type: string
+                              maxLength: 128
+                              pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                            value:
+                              description: Its literal value. It appears in the status, so it must not
+                                be a secret.
+                              type: string
+                              maxLength: 512
+                        maxItems: 32
                       request:
                         description: The server's requests for predictions.
                         type: object
@@ -2983,12 +3152,12 @@ spec:
                         description: 'What the server''s model is for. Default: as in `sample`, or else
                           `classify` or `amount`.'
                         type: object
-                        required: *id003
+                        required: *id004
                         properties:
                           goal:
                             description: Finding a rare class, classifying, scoring, or estimating amounts.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           errorCap:
                             description: For amounts, about the 99th percentile of the absolute errors.
                             type: string
@@ -3003,7 +3172,7 @@ spec:
                       secretName:
                         description: Secret in the same namespace with the credentials for `uri` or `url`.
                           For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a
-                          file for each key.
+                          file for each key. With `image`, it is for `sample`.
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -3102,10 +3271,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id005
+                  required: &id006
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id005
+                x-kubernetes-list-map-keys: *id006
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -3506,10 +3675,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id006
+                  required: &id007
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id006
+                x-kubernetes-list-map-keys: *id007
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -3624,6 +3793,39 @@ spec:
                               type: integer
                               maximum: 65535
                               minimum: 1
+                            command:
+                              description: Replaces the ENTRYPOINT and the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            args:
+                              description: Replaces the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            env:
+                              description: Environment variables of `image`.
+                              type: array
+                              items:
+                                description: An environment variable of an image.
+                                type: object
+                                required: *id003
+                                properties:
+                                  name:
+                                    description: Name of the variable.
+                                    type: string
+                                    maxLength: 128
+                                    pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                  value:
+                                    description: Its literal value. It appears in the status, so it must
+                                      not be a secret.
+                                    type: string
+                                    maxLength: 512
+                              maxItems: 32
                             request:
                               description: The server's requests for predictions.
                               type: object
@@ -3714,13 +3916,13 @@ spec:
                               description: 'What the server''s model is for. Default: as in `sample`,
                                 or else `classify` or `amount`.'
                               type: object
-                              required: *id003
+                              required: *id004
                               properties:
                                 goal:
                                   description: Finding a rare class, classifying, scoring, or estimating
                                     amounts.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 errorCap:
                                   description: For amounts, about the 99th percentile of the absolute
                                     errors.
@@ -3736,7 +3938,7 @@ spec:
                             secretName:
                               description: Secret in the same namespace with the credentials for `uri`
                                 or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                with a file for each key.
+                                with a file for each key. With `image`, it is for `sample`.
                               type: string
                               maxLength: 253
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -3835,6 +4037,39 @@ spec:
                               type: integer
                               maximum: 65535
                               minimum: 1
+                            command:
+                              description: Replaces the ENTRYPOINT and the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            args:
+                              description: Replaces the CMD of `image`.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 512
+                              maxItems: 32
+                            env:
+                              description: Environment variables of `image`.
+                              type: array
+                              items:
+                                description: An environment variable of an image.
+                                type: object
+                                required: *id003
+                                properties:
+                                  name:
+                                    description: Name of the variable.
+                                    type: string
+                                    maxLength: 128
+                                    pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                  value:
+                                    description: Its literal value. It appears in the status, so it must
+                                      not be a secret.
+                                    type: string
+                                    maxLength: 512
+                              maxItems: 32
                             request:
                               description: The server's requests for predictions.
                               type: object
@@ -3925,13 +4160,13 @@ spec:
                               description: 'What the server''s model is for. Default: as in `sample`,
                                 or else `classify` or `amount`.'
                               type: object
-                              required: *id003
+                              required: *id004
                               properties:
                                 goal:
                                   description: Finding a rare class, classifying, scoring, or estimating
                                     amounts.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 errorCap:
                                   description: For amounts, about the 99th percentile of the absolute
                                     errors.
@@ -3947,7 +4182,7 @@ spec:
                             secretName:
                               description: Secret in the same namespace with the credentials for `uri`
                                 or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                with a file for each key.
+                                with a file for each key. With `image`, it is for `sample`.
                               type: string
                               maxLength: 253
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4366,6 +4601,39 @@ spec:
                                 type: integer
                                 maximum: 65535
                                 minimum: 1
+                              command:
+                                description: Replaces the ENTRYPOINT and the CMD of `image`.
+                                type: array
+                                items:
+                                  type: string
+                                  maxLength: 512
+                                maxItems: 32
+                              args:
+                                description: Replaces the CMD of `image`.
+                                type: array
+                                items:
+                                  type: string
+                                  maxLength: 512
+                                maxItems: 32
+                              env:
+                                description: Environment variables of `image`.
+                                type: array
+                                items:
+                                  description: An environment variable of an image.
+                                  type: object
+                                  required: *id003
+                                  properties:
+                                    name:
+                                      description: Name of the variable.
+                                      type: string
+                                      maxLength: 128
+                                      pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                    value:
+                                      description: Its literal value. It appears in the status, so it
+                                        must not be a secret.
+                                      type: string
+                                      maxLength: 512
+                                maxItems: 32
                               request:
                                 description: The server's requests for predictions.
                                 type: object
@@ -4458,13 +4726,13 @@ spec:
                                 description: 'What the server''s model is for. Default: as in `sample`,
                                   or else `classify` or `amount`.'
                                 type: object
-                                required: *id003
+                                required: *id004
                                 properties:
                                   goal:
                                     description: Finding a rare class, classifying, scoring, or estimating
                                       amounts.
                                     type: string
-                                    enum: *id004
+                                    enum: *id005
                                   errorCap:
                                     description: For amounts, about the 99th percentile of the absolute
                                       errors.
@@ -4480,7 +4748,7 @@ spec:
                               secretName:
                                 description: Secret in the same namespace with the credentials for `uri`
                                   or `url`. For `url` in local mode, it is the directory `.sluice/secrets/NAME`,
-                                  with a file for each key.
+                                  with a file for each key. With `image`, it is for `sample`.
                                 type: string
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
@@ -4976,10 +5244,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id007
+                  required: &id008
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

@@ -65,6 +65,12 @@ class ModelUriResolver:
             ModelUnknownError: The model does not exist, or servers cannot access it.
             StorageUnknownError: The registry did not respond.
         """
+        if revision.server:
+            raise ModelUnknownError(
+                "model: Seldon serves this deployment, and cannot run a URL or an image; create"
+                " another deployment, or first move this one with backend.type: Kubernetes",
+                code="UnsupportedBackend",
+            )
         if not revision.uri.startswith(REGISTRY_PREFIX):
             return to_seldon_uri(revision.uri)
         uri = source or self._ask_registry(revision.uri)

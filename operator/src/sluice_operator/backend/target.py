@@ -47,6 +47,8 @@ class DeploymentTarget:
     """The token for Seldon Core 1 Pods. The Pods of a Server get theirs from the chart."""
     running: Mapping[str, RunningRevision] = field(default_factory=dict)
     """The revisions on either backend, whose settings a move carries over."""
+    candidate: str = ""
+    """The name of the candidate in the stored status."""
 
 
 def build_target(

@@ -9,9 +9,10 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from sluice_core.api.backends import BackendType
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, name_of
+from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, Object, name_of
 
 from sluice_operator.backend.interface import Backend
 from sluice_operator.backend.objects import annotation
@@ -84,6 +85,18 @@ class BackendPair:
 
     def build_condition(self, name: str, routing: DesiredTraffic) -> Condition:
         """Return `BackendReady`, which is true once only the wanted backend has objects."""
+        revoked = self.kubernetes.find_revoked()
+        for kept in (routing.stable, routing.previous, routing.standby):
+            if kept and kept.name in revoked and self.has_served:
+                message = (
+                    f"{kept.name} keeps running until it is replaced, but {revoked[kept.name]}"
+                )
+                return Condition(
+                    type=BACKEND_READY, status=False, reason="ServerNotAllowed", message=message
+                )
+        return self._describe_move(name, routing)
+
+    def _describe_move(self, name: str, routing: DesiredTraffic) -> Condition:
         (_, other), serves = self._order(), f"{self.current} serves the deployment"
         if self.current is self.wanted and not other.has_objects:
             if not (self.has_objects and self.has_served):
@@ -128,6 +141,17 @@ class BackendPair:
     def _has_drained(self) -> bool:
         age = self.kubernetes.routes_age
         return age is not None and age >= DRAIN_TIME
+
+
+def needs_relay(body: Object, spec: Spec) -> bool:
+    """Return whether a deployment has a URL or an image, which only the Kubernetes backend runs.
+
+    A candidate does not count. Moving a stable package for it could break that package's clients.
+    """
+    status = body.get("status") or {}
+    if "stable" not in status:
+        return spec.model.is_relayed
+    return any("server" in status.get(role, ()) for role in ("stable", "previous", "standby"))
 
 
 def find_running(store: ObjectCache, namespace: str, name: str) -> dict[str, RunningRevision]:

@@ -31,7 +31,7 @@ from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_operator.backend.interface import Backend
 from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
-from sluice_operator.controller.backend_move import BackendPair, find_running
+from sluice_operator.controller.backend_move import BackendPair, find_running, needs_relay
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.manager import Operator
@@ -54,6 +54,7 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SELDON_V2_OWN_SERVERS,
     MetricNames,
 )
+from sluice_operator.evidence.prometheus.relays import read_waiting
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
@@ -155,7 +156,9 @@ class SharedClients:
         backend: Backend
         if self._may_move(body, spec):
             require_listed(self.store, key[0])
-            target = replace(target, running=find_running(self.store, *key))
+            status = body.get("status") or {}
+            candidate = status.get("candidate", {}).get("name", "")
+            target = replace(target, running=find_running(self.store, *key), candidate=candidate)
             backend = BackendPair(
                 seldon=self._open_seldon(target, BackendType.SELDON_V2, resolve),
                 kubernetes=KubernetesEngine(
@@ -165,9 +168,10 @@ class SharedClients:
                     loaded=self.loaded_routes,
                     resolve=resolve,
                     clock=self.clock,
+                    read_waiting=partial(self._read_waiting, body),
                 ),
-                wanted=spec.backend.type if self.has_seldon else BackendType.KUBERNETES,
-                has_served="stable" in (body.get("status") or {}),
+                wanted=self._choose_backend(body, spec),
+                has_served="stable" in status,
             )
         else:
             backend = self._open_seldon(target, spec.backend.type, resolve)
@@ -182,9 +186,19 @@ class SharedClients:
             return None, ()
         return pair.current.value, (pair.build_condition(name_of(body), routing),)
 
+    def _choose_backend(self, body: Object, spec: Spec) -> BackendType:
+        has_choice = self.has_seldon and not needs_relay(body, spec)
+        return spec.backend.type if has_choice else BackendType.KUBERNETES
+
+    def _read_waiting(self, body: Object, revision: str, since: datetime) -> str:
+        if self.prometheus is None:
+            return ""
+        labels = self.prometheus.labels | self._labels(body)
+        return read_waiting(self.prometheus.api, labels, revision, since)
+
     def _may_move(self, body: Object, spec: Spec) -> bool:
         """Return whether the Kubernetes backend is wanted, or could have the deployment."""
-        is_wanted = spec.backend.type is BackendType.KUBERNETES or not self.has_seldon
+        is_wanted = self._choose_backend(body, spec) is BackendType.KUBERNETES
         is_involved = is_wanted or namespace_of(body) in self.server_namespaces
         return is_involved and spec.backend.type.supports(Capability.GATEWAY)
 

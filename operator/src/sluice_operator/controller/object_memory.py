@@ -38,7 +38,8 @@ from sluice_operator.controller.reconcile_result import ReconcileResult
 from sluice_operator.controller.state import DeploymentState, PendingWrites, jitter, persistent_part
 from sluice_operator.controller.status import observed_weight, phase_shown
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS, SERVER_TEMPLATE
+from sluice_operator.kube.rbac import SERVER_KINDS
+from sluice_operator.kubernetes.relays import read_templates
 from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.notifications.outbox import Outbox
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
@@ -189,11 +190,10 @@ class ObjectMemory(Memory):
         """Return the engine's current inputs."""
         namespace, name = namespace_of(self.body), name_of(self.body)
         objects = {kind: self.store.owned(kind, namespace, name) for kind in TRAFFIC_KINDS}
-        template = self.store.get(POD_TEMPLATE, namespace, SERVER_TEMPLATE)
         watched = (
             *objects.values(),
             self.store.owned(STATEFUL_SET, namespace, name),
-            (template,) if template else (),
+            tuple(read_templates(self.store, namespace).values()),
         )
         routing = self.result.decision.routing
         return EngineInputs(

@@ -57,8 +57,20 @@ from sluice_operator.gateway.traffic import (
 )
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS, SERVER_TEMPLATE
-from sluice_operator.kubernetes.readiness import describe_shortage, find_readiness, get_revision
+from sluice_operator.kube.rbac import SERVER_KINDS, SERVER_TEMPLATE
+from sluice_operator.kubernetes.readiness import (
+    ReadWaiting,
+    describe_shortage,
+    find_readiness,
+    get_revision,
+)
+from sluice_operator.kubernetes.relays import (
+    LOCATION_ANNOTATION,
+    describe_unlisted,
+    get_location,
+    name_template,
+    read_templates,
+)
 from sluice_operator.kubernetes.render import Renderer, find_refusal
 from sluice_operator.kubernetes.routes import (
     ROUTES_KEY,
@@ -89,9 +101,10 @@ class KubernetesEngine:
         loaded: LoadedRoutes,
         resolve: Resolve,
         clock: Callable[[], datetime] = lambda: datetime.now(UTC),
+        read_waiting: ReadWaiting | None = None,
     ) -> None:
         self._target, self._store, self._loaded = target, store, loaded
-        self._resolve, self._clock = resolve, clock
+        self._resolve, self._clock, self._read_waiting = resolve, clock, read_waiting
         self._key = target.namespace, target.deployment
         self._writer = ObjectWriter(target, _PRODUCT, cluster, store)
         self._failed: frozenset[str] = frozenset()
@@ -115,7 +128,7 @@ class KubernetesEngine:
 
     def observe(self, name: str) -> ServingStatus:
         """See `ServingEngine.observe`."""
-        found, limit = self._find_readiness(), self._find_limit()
+        found, limit = self._find_readiness(self._read_waiting), self._find_limit()
         self._failed = frozenset(found.failed)
         is_loaded = self.routes_age is not None
         return ServingStatus(
@@ -157,6 +170,16 @@ class KubernetesEngine:
             name: uri for name, one in workloads if (uri := annotation(one, STORAGE_ANNOTATION))
         }
 
+    def find_revoked(self) -> dict[str, str]:
+        """Return the running revisions that are no longer allowed, each with the remedy."""
+        templates = read_templates(self._store, self._target.namespace)
+        return {
+            name: problem
+            for name, one in self._index(DEPLOYMENT).items()
+            if (location := annotation(one, LOCATION_ANNOTATION))
+            and (problem := describe_unlisted(location, templates.get(name_template(location))))
+        }
+
     def _list(self, kind: Kind) -> tuple[Object, ...]:
         owned = filter(is_model_server, self._store.owned(kind, *self._key))
         return tuple(one for one in owned if is_ours(one, self._target.deployment))
@@ -174,10 +197,13 @@ class KubernetesEngine:
         services = self._index(SERVICE).items()
         return {name: ip for name, one in services if (ip := one["spec"].get("clusterIP"))}
 
-    def _find_readiness(self) -> Readiness:
-        routes = self._read_upstreams().routes
-        found = find_readiness(self._index(DEPLOYMENT), self._list(POD), routes, self._clock())
-        return replace(found, ready=found.ready.intersection(self._read_addresses()))
+    def _find_readiness(self, read_waiting: ReadWaiting | None = None) -> Readiness:
+        """A revoked candidate fails. Stable does not, or a typo in a list would be an outage."""
+        workloads, routes = self._index(DEPLOYMENT), self._read_upstreams().routes
+        found = find_readiness(workloads, self._list(POD), routes, self._clock(), read_waiting)
+        revoked = {k: why for k, why in self.find_revoked().items() if k == self._target.candidate}
+        ready = found.ready.intersection(self._read_addresses()).difference(revoked)
+        return replace(found, ready=ready, failed={**found.failed, **revoked})
 
     def _find_limit(self) -> ScalingLimit:
         for workload in self._index(DEPLOYMENT).values():
@@ -221,10 +247,8 @@ class KubernetesEngine:
             self._loaded.request(*self._key, own if routing.revisions else None)
 
     def _write_revisions(self, routing: DesiredTraffic) -> list[SluiceError]:
-        template = self._store.get(POD_TEMPLATE, self._target.namespace, SERVER_TEMPLATE)
-        uris, trouble = resolve_uris(routing, self.read_sources(), partial(self._admit, template))
-        if template is None:  # the revisions that run keep their Pods
-            return trouble
+        templates = read_templates(self._store, self._target.namespace)
+        uris, trouble = resolve_uris(routing, self.read_sources(), partial(self._admit, templates))
         objects = self._list_objects()
         renderer = Renderer(
             target=self._target,
@@ -232,7 +256,7 @@ class KubernetesEngine:
             seen=ObservedObjects(
                 readiness=self._find_readiness(), uris=uris, failed_now=self._failed
             ),
-            template=template,
+            templates=templates,
             workloads={get_revision(one): one for one in objects[DEPLOYMENT]},
         )
         known = (revision for revision in routing.revisions if revision.name in uris)
@@ -241,8 +265,12 @@ class KubernetesEngine:
             [partial(self._writer.write, one, find_present(one, objects)) for one in wanted]
         )
 
-    def _admit(self, template: Object | None, revision: Revision) -> str:
+    def _admit(self, templates: Mapping[str, Object], revision: Revision) -> str:
         """Return the URI of a new revision, unless this backend cannot serve it."""
+        location = get_location(revision)
+        template = templates.get(name_template(location))
+        if location and (problem := describe_unlisted(location, template)):
+            raise SpecError(problem, code="UnsupportedBackend")
         if template is None:
             raise SpecError(
                 "the Kubernetes backend is not installed: the operator sees no PodTemplate"
@@ -250,7 +278,9 @@ class KubernetesEngine:
                 " Both or Kubernetes, and list the namespace in the operator's gateway.namespaces",
                 code="BackendNotInstalled",
             )
-        uri = self._resolve(revision)
+        uri = (
+            (revision.server.sample or revision.uri) if revision.server else self._resolve(revision)
+        )
         if refusal := find_refusal(self._target, revision, uri, template):
             raise SpecError(refusal, code="UnsupportedBackend")
         return uri

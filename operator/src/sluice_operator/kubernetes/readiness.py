@@ -1,10 +1,12 @@
 """Derives the state of each revision from its Deployment and Pods. No I/O."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from sluice_base.masking import hide_passwords
 from sluice_base.times import parse_timestamp
+from sluice_core.text import escape_controls
 from sluice_core.types import Routes
 from sluice_kube.resources import Object, name_of, namespace_of
 
@@ -12,6 +14,7 @@ from sluice_operator.backend.objects import TRIED_ANNOTATION, annotation, is_ter
 from sluice_operator.backend.observed import Readiness
 from sluice_operator.backend.pods import find_pod_problems, list_conditions, list_containers
 from sluice_operator.gateway.traffic import is_routed
+from sluice_operator.kubernetes.relays import LOCATION_ANNOTATION
 from sluice_operator.kubernetes.render import REVISION_LABEL
 from sluice_operator.rollout.engine_failure import find_quota_refusal
 
@@ -19,10 +22,14 @@ CRASH_MEMORY = timedelta(seconds=60)
 """How long a crash is reported. The server's counters miss the requests that failed meanwhile."""
 MAX_DOWNLOADS = 4
 """Kubernetes' backoff spreads these tries over about half a minute."""
-SERVER, DOWNLOAD = "model-server", "download"
-"""The containers of the chart's template."""
-_NOT_CRASHES = frozenset({"Completed", "Unknown", "ContainerStatusUnknown"})
-"""The reasons of a requested stop, and of a node that has restarted."""
+SERVER, DOWNLOAD, IMAGE = "model-server", "download", "image"
+"""The containers of the chart's templates."""
+_NOT_CRASHES = frozenset({"Unknown", "ContainerStatusUnknown"})
+"""The reasons after a node has restarted."""
+_LOG_CHARACTERS = 200
+
+ReadWaiting = Callable[[str, datetime], str]
+"""Returns why the relay of a revision, started at a given time, is not ready, or ""."""
 
 
 def get_revision(body: Object) -> str:
@@ -31,7 +38,11 @@ def get_revision(body: Object) -> str:
 
 
 def find_readiness(
-    workloads: Mapping[str, Object], pods: Sequence[Object], routes: Routes, now: datetime
+    workloads: Mapping[str, Object],
+    pods: Sequence[Object],
+    routes: Routes,
+    now: datetime,
+    read_waiting: ReadWaiting | None = None,
 ) -> Readiness:
     """Return the state of the revisions. A new one is ready once all of its replicas are."""
     ready, failed, waiting = set(), {}, {}
@@ -44,9 +55,10 @@ def find_readiness(
         if failure := next(_find_failures(own, now, is_serving=revision in ready), ""):
             failed[revision] = failure
         elif not is_whole:
+            cause = _describe_wait(workload, own, read_waiting) if read_waiting else ""
             waiting[revision] = describe_shortage(workload, own) or (
                 f"{available} of {workload['spec']['replicas']} Pods of the Deployment"
-                f" {name_of(workload)} are ready; {_format_advice(workload)}"
+                f" {name_of(workload)} are ready{cause}; {_format_advice(workload)}"
             )
     return Readiness(ready=frozenset(ready), failed=failed, waiting=waiting)
 
@@ -61,6 +73,23 @@ def describe_shortage(workload: Object, pods: Sequence[Object]) -> str:
             " ResourceQuota, or free up resources in the namespace"
         )
     return problem and f"{problem}; {_format_advice(workload)}"
+
+
+def _describe_wait(workload: Object, pods: Sequence[Object], read_waiting: ReadWaiting) -> str:
+    starts = [
+        since
+        for pod in pods
+        for one in list_containers(pod)
+        if one["name"] == SERVER
+        and not one.get("ready")
+        and (
+            since := parse_timestamp(one.get("state", {}).get("running", {}).get("startedAt") or "")
+        )
+    ]
+    if not (starts and annotation(workload, LOCATION_ANNOTATION)):
+        return ""
+    cause = read_waiting(get_revision(workload), min(starts))
+    return cause and f": {cause}"
 
 
 def _format_advice(workload: Object) -> str:
@@ -86,21 +115,34 @@ def _find_failures(pods: Sequence[Object], now: datetime, *, is_serving: bool) -
         ended = next(filter(None, states), None)
         if ended is None or ended.get("reason") in _NOT_CRASHES:
             continue
+        name = container["name"]
+        if ended.get("reason") == "Completed" and name != IMAGE:  # no probe stops an image
+            continue
         age = now - (parse_timestamp(ended.get("finishedAt") or "") or now)
-        if container["name"] == SERVER and (age < CRASH_MEMORY or not container.get("started")):
-            yield _describe_exit(pod, SERVER, ended)
+        if name in {SERVER, IMAGE} and (age < CRASH_MEMORY or not container.get("started")):
+            yield _describe_exit(pod, name, ended)
         tries = container.get("restartCount", 0) + ("running" not in container.get("state", {}))
-        if container["name"] == DOWNLOAD and tries >= MAX_DOWNLOADS and not is_serving:
+        if name == DOWNLOAD and tries >= MAX_DOWNLOADS and not is_serving:
             yield _describe_exit(pod, DOWNLOAD, ended)
 
 
 def _describe_exit(pod: Object, container: str, ended: Object) -> str:
     name = name_of(pod)
     if ended.get("reason") == "OOMKilled":
-        return f"the Pod {name} ran out of memory; raise spec.model.memory"
+        is_relay = container != IMAGE and any(one["name"] == IMAGE for one in list_containers(pod))
+        setting = "the Helm value seldon.relay.resources" if is_relay else "spec.model.memory"
+        return f"the Pod {name} ran out of memory; raise {setting}"
+    logs = f"see `kubectl logs -n {namespace_of(pod)} {name} -c {container} --previous`"
+    if container == IMAGE:
+        return f"the image exited with code {ended.get('exitCode')}{_quote_log(ended)}; {logs}"
     if errors := re.findall(r"^error: (.+)", ended.get("message", ""), re.MULTILINE):
         return f"Pod {name}: {errors[-1]}"
-    return (
-        f"the Pod {name} crashed with exit code {ended.get('exitCode')}; see `kubectl logs -n"
-        f" {namespace_of(pod)} {name} -c {container} --previous`"
-    )
+    return f"the Pod {name} crashed with exit code {ended.get('exitCode')}; {logs}"
+
+
+def _quote_log(ended: Object) -> str:
+    """Return the end of a container's log, which is deleted with the Pod after a rollback."""
+    text = " ".join(hide_passwords(ended.get("message", "")).split())[-_LOG_CHARACTERS:]
+    is_denied = re.search("permission denied|read-only file", text, re.IGNORECASE)
+    hint = "; it does not run as root, and should write only to /tmp" if is_denied else ""
+    return text and f', and its log ends with "{escape_controls(text)}"{hint}'

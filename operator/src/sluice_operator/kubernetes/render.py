@@ -1,7 +1,7 @@
 """Renders the objects of one revision from the chart's PodTemplate. No I/O.
 
 The template decides the image, the account, the volumes and the privileges. A spec adds only its
-package, a Secret for the download, memory and replicas.
+model, a Secret, memory and replicas.
 """
 
 import hashlib
@@ -10,8 +10,10 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
+from math import ceil
 
 from sluice_core.api.backends import SERVER_PORT, name_server
+from sluice_core.api.server import Server, ServerRequest
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
@@ -38,6 +40,15 @@ from sluice_operator.backend.observed import ObservedObjects
 from sluice_operator.backend.revision_settings import choose_secret, follows_spec, retry_annotation
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.rbac import SERVER_TEMPLATE
+from sluice_operator.kubernetes.relays import (
+    LOCATION_ANNOTATION,
+    escape_variables,
+    fill_container,
+    find_conflict,
+    format_relay_settings,
+    get_location,
+    name_template,
+)
 
 REVISION_LABEL = REVISION_ANNOTATION
 CAPABILITIES_ANNOTATION = "sluice.dev/capabilities"
@@ -60,12 +71,14 @@ def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, templat
         )
     if target.backend.server:
         return "backend.server: the Kubernetes backend has no Servers; remove this field"
-    if not uri.startswith("s3://"):
+    server = revision.server
+    if (server is None or server.sample) and not uri.startswith("s3://"):
+        field, what = ("sample", "sample") if server else ("uri", "package")
         return (
-            f"model.uri: the Kubernetes backend cannot download {uri}; store the package in an"
+            f"model.{field}: the Kubernetes backend cannot download {uri}; store the {what} in an"
             " S3-compatible bucket, as s3://BUCKET/PATH"
         )
-    return ""
+    return find_conflict(server, template) if server else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,12 +88,14 @@ class Renderer:
     target: DeploymentTarget
     routing: DesiredTraffic
     seen: ObservedObjects
-    template: Object
+    templates: Mapping[str, Object]
     workloads: Mapping[str, Object]
     """The present Deployment of each revision."""
 
     def render(self, revision: Revision) -> Iterator[DesiredObject]:
         """Yield the objects of a revision whose URI is known."""
+        if name_template(get_location(revision)) not in self.templates:  # it keeps its Pods
+            return
         name, labels = name_server(revision.name), {**SERVER_LABEL, REVISION_LABEL: revision.name}
         build = partial(DesiredObject, name=name, labels=labels, epoch=self.routing.epoch)
         ports = [{"name": "http", "port": SERVER_PORT, "targetPort": "http"}]
@@ -131,11 +146,18 @@ class Renderer:
         )
         if memory is None and name in target.running:
             memory = target.running[name].memory
-        if memory is None or follows_spec(target, routing, revision, seen):
+        is_first = revision == routing.stable and name == target.candidate  # as `model.baseline`
+        if (
+            memory is None
+            or (is_first and revision.server)
+            or follows_spec(target, routing, revision, seen)
+        ):
             memory = target.memory
+        secret = choose_secret(target, routing, revision, seen, secret)
         settings = {
+            LOCATION_ANNOTATION: get_location(revision),
             STORAGE_ANNOTATION: seen.uris[name],
-            SECRET_ANNOTATION: choose_secret(target, routing, revision, seen, secret),
+            SECRET_ANNOTATION: revision.server.secret_name if revision.server else secret,
             MEMORY_ANNOTATION: memory,
             TRIED_ANNOTATION: retry_annotation(routing, revision, name, seen, tried or ""),
         }
@@ -155,7 +177,8 @@ class Renderer:
     def _render_pod(
         self, revision: Revision, labels: Mapping[str, str], settings: Mapping[str, str]
     ) -> Plain:
-        target, template = self.target, deepcopy(self.template["template"])
+        target, relayed = self.target, revision.server or Server()
+        template = deepcopy(self.templates[name_template(get_location(revision))]["template"])
         spec, metadata = template["spec"], template.get("metadata") or {}
         download, server = spec["initContainers"][0], spec["containers"][0]
         options = {
@@ -165,14 +188,21 @@ class Renderer:
             "digest": revision.digest,
             "ledger": target.ledger,
         }
+        if relayed.is_relayed:
+            options |= {"server": format_relay_settings(relayed), "digest": ""}
+            timeout = (relayed.request or ServerRequest()).timeout_seconds
+            spec["terminationGracePeriodSeconds"] += ceil(timeout)
+        if relayed.image:
+            server = spec["initContainers"][1]
+            fill_container(server, relayed)
         if secret := settings.get(SECRET_ANNOTATION):
-            # Kubernetes reports a missing volume only in an event, so the download reports it.
+            # Kubernetes reports a missing volume only in an event, so its reader reports it.
             volume = {"name": "credentials", "secret": {"secretName": secret, "optional": True}}
-            options["credentials"] = folder = f"{CREDENTIALS}/{secret}"
+            reader, option = (server, "url-secret") if relayed.url else (download, "credentials")
+            options[option] = folder = f"{CREDENTIALS}/{secret}"
             spec["volumes"].append(volume)
-            download["volumeMounts"].append({"name": "credentials", "mountPath": folder})
-        # Kubernetes would replace $(NAME) with a variable, such as the object store's key.
-        download["args"] = [f"--{k}={value.replace('$', '$$')}" for k, value in options.items()]
+            reader["volumeMounts"].append({"name": "credentials", "mountPath": folder})
+        download["args"] = [f"--{k}={escape_variables(value)}" for k, value in options.items()]
         if memory := settings.get(MEMORY_ANNOTATION):
             _raise_memory(server.setdefault("resources", {}), memory)
         spec["affinity"] = spec.get("affinity") or _prefer_other_nodes(labels)

@@ -30,6 +30,9 @@ from sluice_serving.settings import TUNING
 
 PACKAGE, MODEL_SETTINGS, COMPLETE = "package", "model-settings.json", ".complete"
 SERVER = {"host": "0.0.0.0", "http_port": 9000, "metrics_port": 8082}  # noqa: S104 - within its Pod
+BESIDE_IMAGE = SERVER | {"http_port": 29000, "metrics_port": 29082}
+"""Servers such as MLServer and TorchServe use the usual ports themselves."""
+_GIVEN = ("deployment", "revision", "digest", "ledger")
 _OPTIONS = {
     "aws_access_key_id": ("AWS_ACCESS_KEY_ID", "access_key_id"),
     "aws_secret_access_key": ("AWS_SECRET_ACCESS_KEY", "secret_access_key"),
@@ -71,7 +74,12 @@ def read_credentials(folder: Path) -> dict[str, str]:
     return options
 
 
-def download_package(uri: str, folder: Path, options: Mapping[str, str]) -> None:
+def download_package(
+    uri: str,
+    folder: Path,
+    options: Mapping[str, str],
+    fields: str = "model.uri, and model.secretName or",
+) -> None:
     """Replace a folder with the objects below an `s3://` URI.
 
     Raises:
@@ -83,7 +91,7 @@ def download_package(uri: str, folder: Path, options: Mapping[str, str]) -> None
     except (Boto3Error, BotoCoreError, ClientError, OSError, ValueError) as error:
         raise DownloadError(
             f"cannot download {uri}: {hide_passwords(str(error))}",
-            hint="check model.uri, and model.secretName or `packages` in the seldon chart",
+            hint=f"check {fields} `packages` in the seldon chart",
             code="PackageNotDownloaded",
         ) from error
 
@@ -93,9 +101,27 @@ def write_settings(folder: Path, given: Mapping[str, str]) -> None:
     own = folder / PACKAGE / MODEL_SETTINGS
     extra = read_settings(own, _PackageSettings).parameters.extra if own.exists() else {}
     extra = {name: value for name, value in extra.items() if name in TUNING} | dict(given)
-    model = {"name": given["deployment"], "parameters": {"uri": PACKAGE, "extra": extra}}
-    (folder / MODEL_SETTINGS).write_text(json.dumps(model))
-    (folder / "settings.json").write_text(json.dumps(SERVER | {"server_name": given["revision"]}))
+    _write_files(folder, SERVER, {"uri": PACKAGE, "extra": extra})
+
+
+def _prepare_relay(
+    arguments: argparse.Namespace, options: Mapping[str, str], given: Mapping[str, str]
+) -> None:
+    parameters = {"server": arguments.server, "extra": given}
+    if "sample" in arguments.server:
+        download_package(arguments.uri, arguments.folder / PACKAGE, options, "model.sample and")
+        parameters["uri"] = PACKAGE
+    if arguments.url_secret:
+        parameters["credentials"] = arguments.url_secret
+    _write_files(
+        arguments.folder, BESIDE_IMAGE if "image" in arguments.server else SERVER, parameters
+    )
+
+
+def _write_files(folder: Path, server: Mapping[str, object], parameters: Mapping[str, Any]) -> None:
+    name, revision = (parameters["extra"][key] for key in ("deployment", "revision"))
+    (folder / MODEL_SETTINGS).write_text(json.dumps({"name": name, "parameters": parameters}))
+    (folder / "settings.json").write_text(json.dumps({**server, "server_name": revision}))
 
 
 class _PackageSettings(BaseModel):
@@ -132,15 +158,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Download a model package for its server.")
     parser.add_argument("folder", type=Path)
     parser.add_argument("--credentials", type=Path, help="a mounted Secret")
-    for name in ("uri", "deployment", "revision", "digest", "ledger"):
+    parser.add_argument("--server", type=json.loads, help="the settings of a relay")
+    parser.add_argument("--url-secret", help="where the relay's container mounts its Secret")
+    for name in ("uri", *_GIVEN):
         parser.add_argument(f"--{name}", required=True)
-    given = vars(parser.parse_args())
-    folder, uri, secret = (given.pop(name) for name in ("folder", "uri", "credentials"))
+    arguments = parser.parse_args()
+    folder, given = arguments.folder, {name: getattr(arguments, name) for name in _GIVEN}
     if (folder / COMPLETE).exists():  # after a reboot, when the store may be down too
         return
     try:
-        download_package(uri, folder / PACKAGE, read_credentials(secret) if secret else {})
-        write_settings(folder, given)
+        options = read_credentials(arguments.credentials) if arguments.credentials else {}
+        if arguments.server:
+            _prepare_relay(arguments, options, given)
+        else:
+            download_package(arguments.uri, folder / PACKAGE, options)
+            write_settings(folder, given)
     except CodedError as error:
         sys.exit(f"error: {' '.join(str(error).split())}")
     for file in filter(Path.is_file, folder.rglob("*")):

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.api.backends import BackendType, name_server
+from sluice_core.api.v1alpha1 import Model, Spec
 from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL
-from sluice_operator.controller.backend_move import find_running
+from sluice_operator.controller.backend_move import find_running, needs_relay
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
 from support.kube.workloads import WorkloadWorld
 from support.messages import raises
@@ -111,3 +112,17 @@ def test_stable_moves_with_its_own_settings_while_the_spec_names_a_rejected_mode
         target,
         before,
     )
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        ({}, True),
+        ({"stable": {"server": {}}}, True),
+        ({"stable": {}, "standby": {"server": {}}}, True),
+        ({"stable": {}, "candidate": {"server": {}}}, False),
+    ],
+)
+def test_a_url_selects_the_kubernetes_backend_but_moves_no_package(status, expected):
+    spec = Spec.model_construct(model=Model(url="http://fraud.shop", version="1"))
+    assert needs_relay({"status": status}, spec) == expected

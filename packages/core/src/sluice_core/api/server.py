@@ -17,6 +17,8 @@ MAX_EXAMPLE_LENGTH = 8192
 
 Expression = Annotated[str, Field(min_length=1, max_length=512)]
 ClassName = Annotated[str, Field(min_length=1, max_length=128)]
+Argument = Annotated[str, Field(max_length=512)]
+Arguments = Annotated[tuple[Argument, ...], Field(max_length=32)]
 _PATH = r"/[A-Za-z0-9._~:@+=,/-]*"
 _URL = rf"^https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{{1,5}})?({_PATH})?$"
 _IMAGE = r"^[a-z0-9][A-Za-z0-9._:/-]*@sha256:[0-9a-f]{64}$"
@@ -84,6 +86,15 @@ class ServerObjective(ApiModel):
     """For amounts, about the 99th percentile of the absolute errors."""
 
 
+class ServerVariable(ApiModel):
+    """An environment variable of an image."""
+
+    name: Annotated[str, Field(max_length=128, pattern=r"^[A-Za-z_][A-Za-z0-9_.-]*$")]
+    """Name of the variable."""
+    value: Argument
+    """Its literal value. It appears in the status, so it must not be a secret."""
+
+
 class Server(ApiModel):
     """Everything that identifies one version of such a model."""
 
@@ -101,6 +112,14 @@ class Server(ApiModel):
     """Image of a server, as `NAME@sha256:DIGEST`. The Kubernetes backend runs it."""
     port: Annotated[int, Field(ge=1, le=65535)] | None = Field(default=None, repr=False)
     """The HTTP port of `image`."""
+    command: Arguments | None = Field(default=None, repr=False)
+    """Replaces the ENTRYPOINT and the CMD of `image`."""
+    args: Arguments | None = Field(default=None, repr=False)
+    """Replaces the CMD of `image`."""
+    env: Annotated[tuple[ServerVariable, ...], Field(max_length=32)] | None = Field(
+        default=None, repr=False
+    )
+    """Environment variables of `image`."""
     request: ServerRequest | None = Field(default=None, repr=False)
     """The server's requests for predictions."""
     response: ServerResponse | None = Field(default=None, repr=False)
@@ -113,7 +132,8 @@ class Server(ApiModel):
     """
     secret_name: SecretName | None = None
     """Secret in the same namespace with the credentials for `uri` or `url`. For `url` in local
-    mode, it is the directory `.sluice/secrets/NAME`, with a file for each key.
+    mode, it is the directory `.sluice/secrets/NAME`, with a file for each key. With `image`, it
+    is for `sample`.
     """
 
     @property

@@ -1,12 +1,22 @@
 """Checks the template and the Pods of the Kubernetes backend."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
+from sluice_kube.resources import name_of
+from sluice_operator.backend.objects import annotation
 from sluice_operator.kube.rbac import SERVER_TEMPLATE
+from sluice_operator.kubernetes.relays import (
+    ALLOWED_ANNOTATION,
+    IMAGE_TEMPLATE,
+    LOCATION_ANNOTATION,
+    URL_TEMPLATE,
+    describe_unlisted,
+    name_template,
+)
 
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import CHART_NAME, Installation
-from sluice.services.doctor.reader import Unknown
+from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, ResultFactory
 from sluice.services.doctor.workloads import find_pod_problem
 
@@ -20,8 +30,9 @@ def check_model_servers(installation: Installation) -> Iterator[CheckResult]:
     templates = installation.listed("v1", "podtemplates", _SELECTOR)
     if isinstance(templates, Unknown):
         yield RESULT.unknown(subject, templates, installation.commands)
-    elif templates:
+    elif SERVER_TEMPLATE in map(name_of, templates):
         yield RESULT.ok(subject, "the Kubernetes backend is installed")
+        yield from _check_allowlists({name_of(one): one for one in templates}, installation)
     else:
         message = f"not in namespace {installation.namespace}, so no model can be started there"
         step = installation.upgrade("--set", "seldon.enabled=true", chart="sluice")
@@ -34,3 +45,22 @@ def check_model_servers(installation: Installation) -> Iterator[CheckResult]:
         report = RESULT.warning if installation.is_new(problem.since) else RESULT.failure
         step = installation.commands.describe("pod", problem.pod)
         yield report(f"pod {problem.pod}", problem.message, step)
+
+
+def _check_allowlists(
+    templates: Mapping[str, Plain], installation: Installation
+) -> Iterator[CheckResult]:
+    for name in (URL_TEMPLATE, IMAGE_TEMPLATE):
+        if name in templates and (entries := annotation(templates[name], ALLOWED_ANNOTATION)):
+            yield RESULT.ok(f"podtemplate {name}", f"allows {', '.join(entries.split())}")
+    workloads = installation.listed("apps/v1", "deployments", _SELECTOR)
+    if isinstance(workloads, Unknown):
+        yield RESULT.unknown("relays", workloads, installation.commands)
+        return
+    for one in workloads:
+        location = annotation(one, LOCATION_ANNOTATION)
+        if problem := location and describe_unlisted(
+            location, templates.get(name_template(location))
+        ):
+            message, step = f"still runs, but {problem}", installation.commands.values()
+            yield RESULT.warning(f"deployment {name_of(one)}", message, step)

@@ -1,0 +1,32 @@
+"""Reads why a relay is not ready, so that the operator needs no connection to its Pod."""
+
+from collections.abc import Mapping
+from datetime import datetime
+from functools import lru_cache
+
+from sluice_operator.evidence.prometheus.client import PrometheusClient
+from sluice_operator.evidence.prometheus.counters import Labels
+from sluice_operator.evidence.prometheus.metric_names import MetricFamily
+from sluice_operator.evidence.prometheus.response import PrometheusError
+
+RELAY_WAITING = MetricFamily(metric="sluice_relay_waiting", revision="revision")
+"""The value is the time at which the relay reported the label `cause`."""
+REFRESH_SECONDS = 10
+
+
+def read_waiting(
+    api: PrometheusClient, labels: Mapping[str, str], revision: str, since: datetime
+) -> str:
+    """Return the latest cause that a revision's relays have reported since a time, or ""."""
+    selector = RELAY_WAITING.selector((revision,), labels)
+    series = _query(api, selector, api.monotonic() // REFRESH_SECONDS)
+    at, newest = max(((at, one) for one, at in series.items()), default=(0, ()))
+    return dict(newest).get("cause", "") if at >= since.timestamp() else ""
+
+
+@lru_cache(maxsize=256)
+def _query(api: PrometheusClient, selector: str, _period: float) -> Mapping[Labels, float]:
+    try:
+        return api.last(selector, api.now())
+    except PrometheusError:  # the status still names the Pods
+        return {}
