@@ -15,18 +15,17 @@ START_SECONDS = 300
 
 
 class ProcessTree:
-    """Runs a command that takes `--port`, for the duration of a `with` block."""
+    """Runs a command that takes `--port` or listens on `port`, for the duration of a `with` block."""
 
-    def __init__(self, *command: object, path: str = "/{}") -> None:
+    def __init__(self, *command: object, path: str = "/{}", port: int = 0) -> None:
         """`path` is the prediction endpoint, with a placeholder for the model."""
-        self.port, self._path = PortPool().acquire(), path
+        self.port, self._path = port or PortPool().acquire(), path
         self.idle = 0.0
         """The share of a core that it uses without requests, which `send` subtracts."""
         self._log = Path(f"{self.port}.log")
         with self._log.open("w") as log:
-            self._process = psutil.Popen(
-                [*map(str, command), "--port", str(self.port)], stdout=log, stderr=log
-            )
+            option = () if port else ("--port", str(self.port))
+            self._process = psutil.Popen([*map(str, command), *option], stdout=log, stderr=log)
 
     def __enter__(self) -> Self:
         deadline = time.monotonic() + START_SECONDS
@@ -47,6 +46,11 @@ class ProcessTree:
     def read_mebibytes(self) -> float:
         """Return the proportional set size, in which shared pages count once."""
         return sum(one.memory_full_info().pss for one in self._list_processes()) / 2**20
+
+    def read_peak_mebibytes(self) -> float:
+        """Return the highest resident set size of the first process so far."""
+        status = Path(f"/proc/{self._process.pid}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) / 2**10
 
     def measure_rate(self, seconds: float) -> float:
         """Return the share of a core that it uses during the next seconds."""

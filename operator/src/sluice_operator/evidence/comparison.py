@@ -63,7 +63,9 @@ def compare_models(
         differences=tuple(breaking[:MAX_DIFFERENCES]),
         task=_find_task(new),
         is_comparable=shares_labels(old, new),
-        may_reject_more=any(one.is_breaking for one in inputs),
+        # A sample does not show what its server rejects.
+        may_reject_more=spec.model.is_relayed or any(one.is_breaking for one in inputs),
+        lacks_inputs=old.inputs is None or new.inputs is None,
         segments=_list_segment_columns(new),
         has_views=new.has_views,
         objective=choose_objective(old, new, given) if shares_labels(old, new) else None,

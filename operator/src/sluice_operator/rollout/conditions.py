@@ -141,6 +141,9 @@ def _compatible(spec: Spec, comparison: ModelComparison, new_inputs: tuple[str, 
             "DifferencesAccepted",
             f"the spec accepts the differences {names}",
         )
+    elif comparison.lacks_inputs:
+        status, reason = None, "InterfaceUnknown"
+        message = "the classes are compatible; comparing inputs needs a sample for both revisions"
     else:
         status, reason, message = True, "Compatible", "inputs, classes and outputs are compatible"
     return Condition(type=COMPATIBLE, status=status, reason=reason, message=message)

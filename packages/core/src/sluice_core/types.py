@@ -181,6 +181,8 @@ class ModelComparison:
     """Whether one label can judge both models. False for another task or renamed classes."""
     may_reject_more: bool = True
     """False if the candidate is known to accept what stable accepts, apart from rare values."""
+    lacks_inputs: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether the inputs were not compared, because a server has no sample."""
     segments: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """The candidate's `slices` and `protected` columns."""
     has_views: Annotated[bool, Field(exclude_if=operator.not_)] = False

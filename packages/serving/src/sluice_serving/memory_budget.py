@@ -25,7 +25,7 @@ class MemoryBudget:
         self.overdraft = asyncio.Lock()
         self._waiting = 0
 
-    async def wait_for_overdraft(self) -> None:
+    async def wait_for_overdraft(self, seconds: float) -> None:
         """Acquire `overdraft`.
 
         Raises:
@@ -35,10 +35,10 @@ class MemoryBudget:
             raise HttpError(self._status, f"{self._waiting} requests are waiting; try again later")
         self._waiting += 1
         try:
-            async with asyncio.timeout(WAIT_SECONDS):
+            async with asyncio.timeout(seconds):
                 await self.overdraft.acquire()
         except TimeoutError:
-            line = f"the request waited {WAIT_SECONDS:g} s for earlier ones; try again later"
+            line = f"the request waited {seconds:g} s for earlier ones; try again later"
             raise HttpError(self._status, line) from None
         finally:
             self._waiting -= 1
@@ -48,6 +48,7 @@ class Share:
     """The part of a budget that one request holds until the end of a `with` block."""
 
     def __init__(self, budget: MemoryBudget) -> None:
+        self.wait_seconds = WAIT_SECONDS
         self._budget = budget
         self._size = 0
         self._has_overdraft = False
@@ -70,7 +71,7 @@ class Share:
         if self._has_overdraft:
             return
         if size > budget.free:
-            await budget.wait_for_overdraft()
+            await budget.wait_for_overdraft(self.wait_seconds)
             if size > budget.free:
                 self._has_overdraft = True
                 return

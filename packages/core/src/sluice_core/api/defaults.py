@@ -39,6 +39,8 @@ SLO = Gate(
 """The gate that default analyses wait for. Unlike a ratio, it can be proven without any failures,
 in about 250 requests. A service that fails 2% of its requests is generally considered down.
 """
+SERVER_SLO_ALPHA = 0.001
+"""The alpha of that gate where it is added to a server's own steps."""
 ERRORS = Gate(name="errors", metric=Metric.ERROR_RATE)
 """Detects an error rate above stable's but below 2%. An outage of both revisions proves nothing."""
 LATENCY = Gate(name="latency", metric=Metric.LATENCY_EXCEEDANCE)
@@ -80,6 +82,8 @@ def apply_defaults(spec: Spec) -> Spec:
     """Return the spec with default steps and gates added. The result is never stored."""
     if spec.is_external:
         return _apply_log_defaults(spec)
+    if spec.strategy.steps and spec.model.is_relayed and not spec.strategy.ungated:
+        return _require_slo(spec)
     if spec.strategy.steps or spec.strategy.type not in TYPES_WITH_STEPS:
         return spec
     gates = spec.gates if spec.strategy.ungated else _add_default_gates(spec.gates)
@@ -127,6 +131,32 @@ def build_log_quality_gates(spec: Spec) -> Iterator[Gate]:
     yield build(name=name)
     if response and goal is ServerGoal.DETECT:
         yield build(name=f"{name}-recall", positive=response.positive or classes[-1])
+
+
+def _require_slo(spec: Spec) -> Spec:
+    """Make a server's own steps wait for its error rate, unless they already do.
+
+    An unreadable response has no prediction, so quality gates alone would never see it.
+    """
+    same = (SLO.metric, SLO.comparison)
+    slos = [one for one in spec.gates if (one.metric, one.comparison) == same]
+    gates, steps = spec.gates, list(spec.strategy.steps)
+    if not slos and len(gates) < MAX_GATES:
+        name = SLO.name
+        while any(one.name == name for one in gates):
+            name += "-2"
+        # An Objective needs no alpha, but also limits the weight until it is proven.
+        has_room = sum_guardrail_alpha(gates) + SERVER_SLO_ALPHA <= FAMILY_ALPHA + 1e-9
+        role = GateRole.GUARDRAIL if has_room else GateRole.OBJECTIVE
+        slos = [SLO.model_copy(update={"name": name, "role": role, "alpha": SERVER_SLO_ALPHA})]
+        gates = (*gates, *slos)
+    names = [one.name for one in slos if one.role is not GateRole.OBSERVE]
+    analyses = [(place, step.analysis) for place, step in enumerate(steps) if step.analysis]
+    if names and analyses and all(set(names).isdisjoint(one.gates) for _, one in analyses):
+        place, first = analyses[0]
+        steps[place] = Step(analysis=first.model_copy(update={"gates": (*first.gates, names[0])}))
+    strategy = spec.strategy.model_copy(update={"steps": tuple(steps)})
+    return spec.model_copy(update={"strategy": strategy, "gates": gates})
 
 
 def _add_default_gates(

@@ -43,6 +43,8 @@ STATUS_HEADER = b"x-sluice-status"
 """The server's status in a response that gates must count as failed. The gateway restores it."""
 PROBLEM_HEADER = b"x-sluice-problem"
 ID_HEADER = b"x-sluice-request-id"
+COPY_WAIT_SECONDS = 1.0
+"""How long a mirrored body waits for memory. Meanwhile, Envoy holds up the user's request."""
 _OWN = (b"x-sluice-", b"x-envoy-", b"x-seldon-", b"seldon-")
 _HOP_BY_HOP = frozenset(
     b"connection keep-alive proxy-authenticate proxy-authorization proxy-connection te trailer"
@@ -54,7 +56,7 @@ _READING, _WRITING = {"GET", "HEAD", "OPTIONS"}, {"POST", "PUT", "PATCH", "DELET
 _PARENT = re.compile(rb"[/\\]\.\.([/\\;?#\s\0]|$)")
 _WITHOUT_BODY = frozenset({204, 304})
 _TEMPLATE = "/v2/models/{model_name}/server"
-_REQUESTS = MemoryBudget(32 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
+_REQUESTS = MemoryBudget(64 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
 
 
 class RelayApp(ModelApp):
@@ -109,12 +111,21 @@ class RelayApp(ModelApp):
         if refusal := find_refusal("", own):
             raise HttpError(HTTPStatus.FORBIDDEN, refusal)
         headers = _keep_end_to_end(scope["headers"])
+        received.wait_seconds = returned.wait_seconds = self._request.timeout_seconds
         if MIRROR_HEADER in own:
             _remove_gateway_address(headers)
+            received.wait_seconds = COPY_WAIT_SECONDS
         if origin := own.get("x-sluice-origin"):
             headers.append((b"origin", origin.encode("latin-1")))
         query = scope["query_string"] and b"?" + scope["query_string"]
-        body = await read_body(receive, own, relay.limit, received)
+        try:
+            body = await read_body(receive, own, relay.limit, received)
+        except HttpError as error:
+            if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                problem = "has too many large requests in progress"
+                relay.problems.count_failure(UpstreamError(problem, code="UpstreamBacklog"))
+                relay.metrics.count(Outcome.FAILED, 0)
+            raise
         if method == "POST" and path == self._path:
             return await self._predict(relay, own, query, headers, body, returned)
         self._check_other_path(method, path)

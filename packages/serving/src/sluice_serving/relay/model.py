@@ -144,8 +144,6 @@ class RelayedModel(ServedModel):
             self._rotate_credentials(relay)
 
     async def _send_example(self, relay: RelayService, body: bytes) -> dict[str, Any]:
-        if not relay.problems.waiting:
-            relay.problems.set_waiting("has not responded to the test request yet")
         headers = [(b"content-type", JSON), (b"accept", b"*/*"), (b"user-agent", b"sluice-relay")]
         seconds = self.server.request.timeout_seconds
         with Share(RESPONSES) as share:

@@ -29,7 +29,7 @@ class Problems:
     """The problems of the only revision in this process."""
 
     def __init__(self, settings: RuntimeSettings, url: str) -> None:
-        self.waiting = ""
+        self.waiting = f"{url} has not responded yet"
         """Why the server is not ready, or no longer accepts connections."""
         self.latest = ""
         """The cause of a recent failure."""

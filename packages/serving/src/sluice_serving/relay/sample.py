@@ -29,23 +29,21 @@ class ServerPackage(ModelPackage):
     """The sample, if there is one, with the classes and objective of the spec."""
 
     documents: dict[str, bytes]
-    has_sample: bool
+    sample: ModelPackage | None
 
     @override
     def read(self, path: str) -> bytes:
         return self.documents.get(path) or super().read(path)
 
     def describe_interface(self) -> dict[str, Any]:
-        """Return the interface, with only those facts about inputs that a sample can show."""
+        """Return the interface, whose inputs are unknown without a sample."""
         objective = read_objective(self)
         outputs = {PREDICTION: "BYTES" if self.contract.classes else "FP64"}
         outputs |= {CONFIDENCE: "FP64"} if objective.has_probabilities else {}
         found = describe_interface(
             self.contract, self.profile, outputs, read_segments(self), objective=objective
         )
-        kinds = {"integer": "float"}  # whole numbers in a sample do not rule out fractions
-        inputs = [one | {"type": kinds.get(one["type"], one["type"])} for one in found["inputs"]]
-        return found | {"inputs": inputs if self.has_sample else None}
+        return found if self.sample else found | {"inputs": None}
 
 
 def build_package(
@@ -59,7 +57,7 @@ def build_package(
     sample = ModelPackage.open(folder) if folder else None
     objective = _choose_objective(server, reader, sample)
     contract = Contract(
-        input=sample.contract.input if sample else _UNKNOWN_INPUTS,
+        input=_allow_fractions(sample.contract.input) if sample else _UNKNOWN_INPUTS,
         target=sample.contract.target if sample else PREDICTION,
         classes=reader.classes,
         positive=objective.positive,
@@ -73,7 +71,18 @@ def build_package(
         format=1, digest=sample.digest if sample else "", files=files
     )
     return ServerPackage(
-        folder=folder or Path(), manifest=manifest, documents=documents, has_sample=bool(sample)
+        folder=folder or Path(), manifest=manifest, documents=documents, sample=sample
+    )
+
+
+def _allow_fractions(schema: Schema) -> Schema:
+    """Whole numbers in a sample do not show that the server requires them."""
+    wider = {"type": ColumnType.FLOAT}
+    return Schema(
+        columns=tuple(
+            one.model_copy(update=wider) if one.type is ColumnType.INTEGER else one
+            for one in schema.columns
+        )
     )
 
 

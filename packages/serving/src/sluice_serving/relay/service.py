@@ -96,7 +96,7 @@ class RelayService:
             self._check_example(request.example.encode())
         histogram = InputHistogram(package.profile, package.contract)
         self._histogram = register_histogram(settings, histogram)
-        self._tagger = SegmentTagger(settings, package)
+        self._tagger = SegmentTagger(settings, package.sample or package)
         self._subjects = SubjectFinder(find_subject_column(package), self._names)
         self._recorders: tuple[PredictionRecorder, TrafficRecorder] | None = None
         if settings.records_predictions:

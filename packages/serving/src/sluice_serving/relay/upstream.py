@@ -131,11 +131,10 @@ class Upstream:
         return None
 
     async def _connect(self, seconds: float) -> "_Connection":
+        link = _Connection(self._limit)
         try:
             async with asyncio.timeout(seconds):
-                _, link = await asyncio.get_running_loop().create_connection(
-                    lambda: _Connection(self._limit), *self._address, ssl=self._tls
-                )
+                await link.open(*self._address, self._tls)
         except ssl.SSLCertVerificationError as error:
             raise UpstreamError(
                 f"has an untrusted certificate ({error.verify_message})",
@@ -163,6 +162,8 @@ class _Connection(asyncio.Protocol):
     """Has one request at a time. httptools calls the methods that begin with `on_`."""
 
     transport: asyncio.Transport
+    _socket: asyncio.Transport
+    """Reading pauses here, because a paused TLS transport loses data when the server closes."""
 
     def __init__(self, limit: int) -> None:
         self.loop = asyncio.get_running_loop()
@@ -175,6 +176,14 @@ class _Connection(asyncio.Protocol):
         self._headers: Headers = []
         self._parts: list[bytes] = []
         self._status = self._size = self._granted = self._overhead = 0
+
+    async def open(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+        await self.loop.create_connection(lambda: self, host, port)
+        if tls:
+            secured = await self.loop.start_tls(self._socket, self, tls, server_hostname=host)
+            if secured is None:
+                raise ConnectionResetError
+            self.transport = secured
 
     def start(self, head: bytes, body: bytes) -> None:
         self._is_done = self.is_reusable = False
@@ -201,8 +210,8 @@ class _Connection(asyncio.Protocol):
         if self._size - self._granted > MAX_SMALL_BYTES and not self._error:
             await share.take(self._size - self._granted)
             self._granted = self._size
-            if not self.transport.is_closing():
-                self.transport.resume_reading()
+            if not self._socket.is_closing():
+                self._socket.resume_reading()
 
     def time_out(self, seconds: float) -> None:
         action = "was still streaming its response" if self._status else "had not responded"
@@ -210,7 +219,7 @@ class _Connection(asyncio.Protocol):
 
     @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast("asyncio.Transport", transport)
+        self.transport = self._socket = cast("asyncio.Transport", transport)
 
     @override
     def data_received(self, data: bytes) -> None:
@@ -222,7 +231,7 @@ class _Connection(asyncio.Protocol):
         if self._overhead > MAX_HEAD_BYTES:
             self._fail("sent more than 64 KiB of headers", code="ResponseTooLarge")
         if self._size - self._granted > MAX_SMALL_BYTES and not self._is_done:
-            self.transport.pause_reading()
+            self._socket.pause_reading()
             self._wake()
 
     @override
