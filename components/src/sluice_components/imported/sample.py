@@ -118,7 +118,7 @@ class SampleTable:
         """Minutes ahead of UTC in each row, for the timestamps that are text with an offset."""
         rows = Sample(self._profile)
         self.free_texts = [name for name in names if is_prose(rows, self._seen[name])]
-        self.warnings += self._list_doubts()
+        self.warnings += self.list_doubts()
 
     def read_inputs(self, features: Sequence[Feature]) -> pd.DataFrame:
         """Return all rows, in the dtypes that a model server passes to a model."""
@@ -441,7 +441,8 @@ class SampleTable:
     def _is_personal(self, name: str) -> bool:
         return name in self._request.personal or looks_personal(self._profile, self._seen[name])
 
-    def _list_doubts(self) -> Iterator[str]:
+    def list_doubts(self) -> Iterator[str]:
+        """Yield a warning for each value that could also be read in another way."""
         shown = {one.column.name for one in self.features if not one.column.personal}
         for doubt in (doubt for doubt in self._profile.doubts if doubt.column in shown):
             yield Text(

@@ -228,7 +228,7 @@ def _log_and_register(
     report: Path | None,
     serving: ServingReport | None,
 ) -> RegisteredVersion:
-    experiment = _find_or_create_experiment(client, location)
+    experiment = find_or_create_experiment(client, location)
     with open_run(client, experiment, name_run(package.digest)) as run:
         if report is not None:
             client.log_text(run, report.read_text(encoding="utf-8"), "evaluation.html")
@@ -264,7 +264,8 @@ def _create_version(
     )
 
 
-def _find_or_create_experiment(client: Any, location: RegistryLocation) -> str:
+def find_or_create_experiment(client: Any, location: RegistryLocation) -> str:
+    """Return the ID of the model's experiment."""
     known = client.get_experiment_by_name(location.name)
     if known is not None:
         if known.lifecycle_stage == "deleted":  # MLflow reserves the name until `mlflow gc`

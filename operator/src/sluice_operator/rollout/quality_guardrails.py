@@ -71,7 +71,7 @@ def list_quality_guardrails(
     has_canary = any(step.set_weight and step.set_weight < ALL_TRAFFIC for step in plan)
     is_paired = all(gate.comparison is Comparison.PAIRED for gate in own)
     if has_canary and is_paired and not _would_misjudge_canary(own, status):
-        yield from _build_canary_gates(known)
+        yield from build_canary_gates(known)
     if has_shadow and objective:
         yield from (gate for gate in _list_aspects(objective) if gate.metric not in taken)
 
@@ -103,7 +103,8 @@ def round_costs(costs: tuple[float, float]) -> ErrorCosts:
 
 
 @lru_cache
-def _build_canary_gates(objective: ModelObjective) -> tuple[Gate, ...]:
+def build_canary_gates(objective: ModelObjective) -> tuple[Gate, ...]:
+    """Return the guardrails for split traffic."""
     goal = DETECT if objective.costs else objective.goal
     metric, margin, tolerance = _CANARY.get(goal, _CANARY[CLASSIFY])
     gate = Gate(

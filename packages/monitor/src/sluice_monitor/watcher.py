@@ -13,6 +13,7 @@ from sluice_ledger.interface import Ledger
 from sluice_monitor.assessment import Assessment, assess_time, assess_unknown
 from sluice_monitor.cadence import Cadence
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
+from sluice_monitor.servers import advise_on_server
 from sluice_monitor.silence import judge_silence
 from sluice_monitor.state import MonitorState
 from sluice_monitor.tracker import Tracker
@@ -111,4 +112,5 @@ class Watcher:
         is_old = poll.uptime - self._saved_at >= RENEWAL_SECONDS
         if is_old or self._found.verdicts != before.verdicts:
             self.save()
-        return assess_time(self._found, tracker.state, spec, poll.now)
+        found = assess_time(self._found, tracker.state, spec, poll.now)
+        return advise_on_server(found, deployment.stable.server)

@@ -31,6 +31,7 @@ def seal(
     lineage: Mapping[str, object],
     metrics: Mapping[str, object],
     card: str,
+    has_model: bool = True,
 ) -> str:
     """Write the package's metadata files, ending with the manifest, and return its digest.
 
@@ -41,7 +42,8 @@ def seal(
             serializable, or the folder contains a symbolic link.
     """
     root = Path(folder)
-    _require_model(root)
+    if has_model:
+        _require_model(root)
     _require_complete_profile(contract, profile)
     documents = {
         CONTRACT: contract.model_dump(mode="json"),

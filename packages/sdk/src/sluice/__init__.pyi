@@ -69,6 +69,7 @@ from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
 from .services.installation.model_version import ModelVersion as ModelVersion
 from .services.notifications import NotificationResult as NotificationResult
+from .services.own_server.options import Server as Server
 from .services.packages.keys import SigningKey as SigningKey
 from .services.packages.signing import PackageSignature as PackageSignature
 from .services.stages.promotion import Promotion as Promotion

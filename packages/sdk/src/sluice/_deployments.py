@@ -15,7 +15,9 @@ from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
 from sluice.services.installation.model_version import ModelVersion
+from sluice.services.messages.notices import reword_notices
 from sluice.services.messages.python_wording import render_stored
+from sluice.services.own_server.options import Server
 
 if TYPE_CHECKING:
     from sluice_core.api.load import Documents
@@ -26,8 +28,8 @@ _PLAN_ARGUMENTS: Final = {
     f"--{name}": name.replace("-", "_") for name in ("rate", "label-coverage", "label-delay")
 }
 _ARGUMENTS: Final = {
-    f"--{name}": name.replace("-", "_")
-    for name in ("file", "port", "host", "label-maturity", "label-default")
+    f"--{name.replace('_', '-')}": name
+    for name in ("file", "port", "host", "label_maturity", "label_default", *Server.__slots__)
 } | {"--batch": "batch=True", "--no-labels": "labels=False"}
 """The Python argument for each flag in the messages that the CLI shares."""
 
@@ -39,7 +41,7 @@ class Deployments(ClientBase):
     @translate_errors(_ARGUMENTS)
     def deploy(
         self,
-        model: ModelVersion | str,
+        model: ModelVersion | Server | str,
         *,
         name: str | None = None,
         labels: bool = True,
@@ -60,7 +62,8 @@ class Deployments(ClientBase):
 
         Args:
             model: A version such as `run.model`, or a URI such as `models:/churn/3`. With
-                `models:/NAME@ALIAS`, the deployment follows the alias.
+                `models:/NAME@ALIAS`, the deployment follows the alias. For your own server, a
+                `Server`.
             name: The name of the deployment. Defaults to the name of the model.
             labels: Whether the policy of a new deployment waits for labels. With False, it only
                 compares the predictions of both models.
@@ -75,10 +78,12 @@ class Deployments(ClientBase):
             InvalidInputError: The policy is invalid, or the model is in another workspace.
             NotFoundError: The model is not registered.
         """
-        from sluice.services.deploy.release import DeployRequest, deploy_model
+        from sluice_core.api.server import SERVER_PREFIX
+
+        from sluice.services.deploy.release import DeployRequest, deploy_model, deploy_server
         from sluice.services.policy.label_options import parse_label_options
 
-        if not isinstance(model, ModelVersion | str):
+        if not isinstance(model, ModelVersion | Server | str):
             raise InvalidInputError(
                 f"`model` is a {type(model).__name__}",
                 hint="pass a ModelVersion, such as `run.model`, or a URI, such as models:/churn/3",
@@ -93,14 +98,18 @@ class Deployments(ClientBase):
         name = "" if name is None else require_text(name, "name")
         arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
         request = DeployRequest(
-            model=model,
+            model=SERVER_PREFIX if isinstance(model, Server) else model,
             name=name,
             has_labels=labels,
             labels=arrival,
             is_batch=batch,
             policy=policy or {},
         )
-        name, exact = deploy_model(self._target, self._workspace, request)
+        if isinstance(model, Server):
+            with reword_notices(_ARGUMENTS):
+                exact = deploy_server(self._target, self._workspace, request, model)
+        else:
+            name, exact = deploy_model(self._target, self._workspace, request)
         return Rollout(name=name, _target=self._target, _model=exact)
 
     @public
@@ -114,19 +123,21 @@ class Deployments(ClientBase):
         label_maturity: str | timedelta | None = None,
         label_default: str | float | None = None,
         batch: bool = False,
+        server: Server | None = None,
     ) -> Path:
         """Write a commented ModelDeployment for `apply`, and return the path of the file.
 
         It has the newest version of the model, and the policy that `deploy` uses by default.
 
         Args:
-            name: The name of a registered model.
+            name: The name of a registered model, or with `server` a name for the deployment.
             file: The file, which must not exist. Defaults to `NAME.yaml`.
             labels: Whether the policy waits for labels.
             label_maturity: The time within which labels arrive, such as `"60d"`.
             label_default: The label of a prediction that has none at that age, for example 0 if
                 only fraud is reported.
             batch: Whether the policy judges on `predict_batch` jobs instead of requests.
+            server: Your own model server, instead of a registered model.
         """
         from sluice.services.policy.deployment_file import write_deployment
         from sluice.services.policy.label_options import parse_label_options
@@ -134,15 +145,14 @@ class Deployments(ClientBase):
         require_text(name, "name")
         path = Path(file or f"{name}.yaml").expanduser()
         arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
-        write_deployment(
-            self._target,
-            name,
-            path,
-            self._workspace,
-            has_labels=labels,
-            labels=arrival,
-            is_batch=batch,
-        )
+        policy: dict[str, Any] = {"has_labels": labels, "labels": arrival, "is_batch": batch}
+        if server is None:
+            write_deployment(self._target, name, path, self._workspace, **policy)
+        else:
+            from sluice.services.own_server.manifest import write_manifest
+
+            with reword_notices(_ARGUMENTS):
+                write_manifest(self._target, name, server, path, **policy)
         return make_absolute(path)
 
     @public

@@ -4,17 +4,16 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import Target
 
 from sluice_cli.commands.rollout_backtest import backtest
+from sluice_cli.commands.rollout_init import init
 from sluice_cli.commands.rollout_plan import plan
 from sluice_cli.options import (
     Output,
     OutputOption,
-    WorkspaceOption,
     complete_deployment,
     with_target,
-    with_target_excluding,
 )
 
 app = typer.Typer(help="Inspect and control rollouts.", no_args_is_help=True)
@@ -49,41 +48,7 @@ ActionExitCodeOption = Annotated[
 ]
 
 
-@app.command()
-@with_target_excluding("workspace", home=False)
-def init(
-    target: Target,
-    name: Annotated[str, typer.Argument(help="a model that `sluice train` has registered")],
-    file: Annotated[
-        Path | None, typer.Option("--file", "-f", help="output file", show_default="NAME.yaml")
-    ] = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    no_labels: Annotated[
-        bool, typer.Option("--no-labels", help="compare predictions instead of waiting for labels")
-    ] = False,
-    label_maturity: Annotated[
-        str | None, typer.Option(help="time within which labels arrive, such as 12h or 60d")
-    ] = None,
-    label_default: Annotated[
-        str | None,
-        typer.Option(help="label of a mature prediction that has none, such as 0 for no fraud"),
-    ] = None,
-    batch: Annotated[
-        bool, typer.Option("--batch", help="judge on `sluice predict` jobs instead of requests")
-    ] = False,
-) -> None:
-    """Create a ModelDeployment whose policy checks the quality of each new version."""
-    from sluice.services.policy.deployment_file import write_deployment
-    from sluice.services.policy.label_options import parse_label_options
-
-    labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
-    typer.echo(
-        write_deployment(
-            target, name, file, workspace, has_labels=not no_labels, labels=labels, is_batch=batch
-        )
-    )
-
-
+app.command()(init)
 app.command()(plan)
 app.command()(backtest)
 

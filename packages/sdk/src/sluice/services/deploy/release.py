@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from sluice_base.text import Text
 from sluice_components.errors import RegistrationError
+from sluice_components.project.yaml_document import parse_value
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures, read_signatures
 from sluice_components.register.stage import RegistryLocation, copy_version
@@ -38,6 +39,7 @@ from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import inform, warn
+from sluice.services.own_server.options import Server
 from sluice.services.policy.deployment_file import (
     build_default_gate,
     build_spec,
@@ -113,6 +115,59 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         RegistrationError: The registry has another package under the model's URI.
     """
     name = choose_name(request)
+    _check_policy(request)
+    if not target.is_cluster:
+        _check_local(target, workspace, request.model)
+    with _DEPLOYING, ExitStack() as resources:
+        place = _Place(target, workspace, resources)
+        body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
+        release = _prepare(place, request.model)
+        if is_governed(place.rollouts, body or {"spec": request.policy}):
+            release = _pin(release, body or {})
+        if body:
+            _update(target, name, request, release.model, partial(_replace_package, place, release))
+        else:
+            _create(place, name, release, request)
+    if release.must_pin:
+        attach_to_deployments(target, [name], workspace)
+    choose_installation(target).ensure_running(workspace)
+    return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
+
+
+def deploy_server(target: Target, workspace: Path, request: DeployRequest, server: Server) -> Model:
+    """Create the deployment of a user's own server, or roll out its next version."""
+    from sluice.services.own_server.draft import redraft_model  # noqa: PLC0415 - slow to import
+    from sluice.services.own_server.manifest import format_manifest  # noqa: PLC0415 - slow to import
+
+    name, rollouts, installation = (
+        choose_name(request),
+        open_rollouts(target),
+        choose_installation(target),
+    )
+    _check_policy(request)
+    installation.check_workspace(workspace)
+    with _DEPLOYING:
+        if body := rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name):
+            fields = redraft_model(target, name, server, body)
+            _update(target, name, request, Model(uri=get_model_uri(fields)), lambda _: fields)
+        else:
+            text = format_manifest(
+                target,
+                name,
+                server,
+                has_labels=request.has_labels,
+                labels=request.labels,
+                is_batch=request.is_batch,
+            )
+            spec = _merge_spec(parse_value(text)["spec"], request.policy)
+            wanted = _parse({"name": name}, spec)
+            installation.apply(wanted, source="policy", base=Path.cwd(), on_applied=inform)
+        model = Model(uri=get_model_uri(rollouts.find(name)["spec"]["model"]))
+    installation.ensure_running(workspace)
+    return replace(model, first_attempt=find_first_attempt(body or {}, model))
+
+
+def _check_policy(request: DeployRequest) -> None:
     fields = request.policy.get("model") or {}
     if not isinstance(fields, Mapping) or {"uri", "digest"} & fields.keys():
         raise SpecError(
@@ -126,19 +181,6 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
             hint="set `labels` on a gate in `policy`",
             code="ConflictingArguments",
         )
-    if not target.is_cluster:
-        _check_local(target, workspace, request.model)
-    with _DEPLOYING, ExitStack() as resources:
-        place = _Place(target, workspace, resources)
-        body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
-        release = _prepare(place, request.model)
-        if is_governed(place.rollouts, body or {"spec": request.policy}):
-            release = _pin(release, body or {})
-        (_update if body else _create)(place, name, release, request)
-    if release.must_pin:
-        attach_to_deployments(target, [name], workspace)
-    choose_installation(target).ensure_running(workspace)
-    return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
 
 
 def choose_name(request: DeployRequest) -> str:
@@ -244,7 +286,7 @@ def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> No
 def _create(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
     check_batch_option(is_batch=request.is_batch, has_labels=request.has_labels)
     target = place.target
-    needs_token = "access" not in request.policy and inspect_cluster(place.registry)[1]
+    needs_token = "access" not in request.policy and inspect_cluster(place.registry.installation)[1]
     spec: Object = {}
     if not {"strategy", "gates"} <= request.policy.keys():
         with release.open_package() as package:
@@ -257,7 +299,8 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
-    spec = _merge_spec({**spec, "model": {}}, request.policy, Model(uri=release.uri, digest=digest))
+    model = {"uri": release.uri, "digest": digest or None}
+    spec = _merge_spec({**spec, "model": model}, request.policy)
     wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
     announce = (lambda one: inform(f"{one} created")) if target.is_cluster else lambda _: None
     choose_installation(target).apply(wanted, source="policy", base=Path.cwd(), on_applied=announce)
@@ -272,8 +315,14 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
         )
 
 
-def _update(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
-    target, rollouts = place.target, place.rollouts
+def _update(
+    target: Target,
+    name: str,
+    request: DeployRequest,
+    exact: Model,
+    build_model: Callable[[Object], Object],
+) -> None:
+    rollouts = open_rollouts(target)
 
     def write() -> None:
         body = rollouts.find(name)
@@ -283,15 +332,15 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
                 hint="deploy it again once it is gone",
                 code="ObjectBeingDeleted",
             )
-        model = _choose_model(place, body, release)
-        spec = _merge_spec(body["spec"], request.policy, model)
+        spec = _merge_spec({**body["spec"], "model": build_model(body)}, request.policy)
         metadata = body["metadata"]
-        if added := request.annotate(body, release.model):
+        if added := request.annotate(body, exact):
             metadata = metadata | {"annotations": {**metadata.get("annotations", {}), **added}}
         kept = {key: metadata.get(key) for key in ("name", "labels", "annotations")}
         wanted = _parse(kept, spec)
         choose_installation(target).replace_spec(wanted, {"metadata": metadata, "spec": spec})
-        if parse_alias(before := get_model_uri(body["spec"]["model"])) and model.uri != before:
+        before = get_model_uri(body["spec"]["model"])
+        if parse_alias(before) and get_model_uri(spec["model"]) != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
         _warn_about_kept_policy(name, wanted.deployments[0].spec, request)
 
@@ -313,6 +362,17 @@ def _warn_about_kept_policy(name: str, spec: Spec, request: DeployRequest) -> No
             f"{name} keeps its policy, so `label_maturity` and `label_default` have no effect; to"
             " change the `labels` of its gates, pass `policy`"
         )
+
+
+def _replace_package(place: _Place, release: _Release, body: Object) -> Object:
+    if "uri" not in body["spec"]["model"]:
+        raise SpecError(
+            f"{body['metadata']['name']} is for a server of your own, not for a model package",
+            hint="deploy the package under another name",
+            code="ConflictingArguments",
+        )
+    model = _choose_model(place, body, release)
+    return {**body["spec"]["model"], "uri": model.uri, "digest": model.digest or None}
 
 
 def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
@@ -337,10 +397,9 @@ def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
     return release.model if current.get("digest") or release.must_pin else Model(uri=release.uri)
 
 
-def _merge_spec(spec: Object, policy: Mapping[str, Any], model: Model) -> Object:
+def _merge_spec(spec: Object, policy: Mapping[str, Any]) -> Object:
     merged = {key: value for key, value in {**spec, **policy}.items() if value is not None}
-    fields = {**spec["model"], **(policy.get("model") or {}), "uri": model.uri}
-    fields["digest"] = model.digest or None
+    fields = {**spec["model"], **(policy.get("model") or {})}
     return merged | {"model": {key: value for key, value in fields.items() if value is not None}}
 
 

@@ -7,7 +7,7 @@ logger `sluice` at the level INFO.
 import logging
 import sys
 import warnings
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -71,6 +71,18 @@ def listen_to_process(listener: Listener) -> Iterator[None]:
         yield
     finally:
         _process_listeners.remove(listener)
+
+
+def reword_notices(arguments: Mapping[str, str]) -> AbstractContextManager[None]:
+    """Show the flags in the notices of a block as these Python arguments."""
+    outer = _listener.get(_process_listeners[-1])
+    return listen(
+        Listener(
+            warn=lambda text: outer.warn(render(text, arguments)),
+            inform=lambda text: outer.inform(render(text, arguments)),
+            show_steps=outer.show_steps,
+        )
+    )
 
 
 def warn(text: str) -> None:

@@ -117,6 +117,6 @@ def _to_call(words: Iterator[str]) -> str | None:
 
 def _to_argument(name: str, value: str) -> str:
     key, is_pair, item = value.partition("=")
-    if is_pair:
+    if is_pair and not item.startswith("="):  # an expression may compare values
         return f"{name}={{{key!r}: {item!r}}}"
     return name if value in {"", "NAME", "COLUMN", "URL"} else f"{name}={value!r}"

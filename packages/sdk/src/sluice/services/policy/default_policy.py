@@ -34,7 +34,7 @@ MIN_LABELS = 2_000
 MIN_POSITIVES = 50
 MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
 """A proof needs hundreds of positives, which take longer to collect than as many labels."""
-_NO_HOLDOUT = "The package has no hold-out results, so this is the default margin."
+_NO_HOLDOUT = "There are no hold-out results, so this is the default margin."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -163,7 +163,7 @@ def add_segments(gate: QualityGate, columns: Sequence[SegmentColumn]) -> Quality
     named, left = ordered[:MAX_SEGMENT_COLUMNS], ordered[MAX_SEGMENT_COLUMNS:]
     comment = (
         f"{gate.comment} Each segment of the columns in `by` is judged too, with wider limits. If"
-        " you add `slices` or `protected` columns to the project, add them here."
+        " you add `slices` or `protected` columns, add them here too."
     )
     warnings = []
     if extra := [one for one in named if not one.is_input]:

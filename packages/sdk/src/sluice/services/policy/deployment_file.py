@@ -3,7 +3,7 @@
 import shlex
 import textwrap
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from sluice_base.text import Text, join_texts
 from sluice_components.errors import ProjectError
@@ -33,6 +33,9 @@ from sluice.services.policy.label_options import resolve_default, warn_about_ret
 from sluice.services.project import require_name
 from sluice.services.rollouts.status import open_rollouts
 
+if TYPE_CHECKING:
+    from sluice.services.installation.cluster_services import ClusterServices
+
 _HEAD: Final = """\
 # How {name} is served, and how new versions are rolled out.
 # {usage}
@@ -60,18 +63,20 @@ _ONLINE: Final = """\
     - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
   gates:
 {gates}
-  # Fewer than 2% of the requests may fail.
-  - {{name: slo, role: Objective, metric: ErrorRate, comparison: Absolute, margin: "0.02"}}
-  # The candidate must accept the requests that stable accepts, apart from rare values.
-  - {{name: rejections, metric: RejectionRate, margin: "0.04", tolerance: "0.02"}}
-  # Roll back a candidate that fails, or takes over 100 ms, clearly more often than stable.
-  - {{name: errors, metric: ErrorRate, margin: "1.5", tolerance: "1.2"}}
-  - {{name: latency, metric: LatencyExceedance, threshold: 100ms, margin: "2", tolerance: "1.5"}}
+{service_gates}
   # compatibility: {{accept: [input/NAME]}}  # allow a new input that clients already send
   {access}access: {{tokens: {{}}}}  # require a token: sluice token create {name} CLIENT{where}
   # outputs: {{}}           # flag predictions outside the range seen in training
   # fallback: {{}}          # if a version fails, the previous one serves the request
 """
+SERVICE_GATES: Final = """\
+  # Fewer than 2% of the requests may fail.
+  - {name: slo, role: Objective, metric: ErrorRate, comparison: Absolute, margin: "0.02"}
+  # The candidate must accept the requests that stable accepts, apart from rare values.
+  - {name: rejections, metric: RejectionRate, margin: "0.04", tolerance: "0.02"}
+  # Roll back a candidate that fails, or takes over 100 ms, clearly more often than stable.
+  - {name: errors, metric: ErrorRate, margin: "1.5", tolerance: "1.2"}
+  - {name: latency, metric: LatencyExceedance, threshold: 100ms, margin: "2", tolerance: "1.5"}"""
 _BATCH: Final = """\
   # The first version is the champion at once. A later one is a challenger: each `sluice predict`
   # job also scores its rows with it, and it takes over once their labels prove it safe. Submit them
@@ -138,7 +143,7 @@ def write_deployment(
         with registry.open_package(uri) as package:
             gate = build_default_gate(package, has_labels=has_labels, labels=labels)
             digest = package.digest if is_governed(open_rollouts(target), {}) else ""
-        namespace, needs_token = inspect_cluster(registry)
+        namespace, needs_token = inspect_cluster(registry.installation)
     file = file or Path(f"{name}.yaml")
     text = format_deployment(
         name,
@@ -163,8 +168,13 @@ def write_deployment(
             code="FileExists",
         ) from None
     report_draft(target, str(file), gate, labels)
+    return format_next_steps(target, name, file, needs_token=needs_token and not is_batch)
+
+
+def format_next_steps(target: Target, name: str, file: Path, *, needs_token: bool) -> str:
+    """Return the commands that serve a new deployment file."""
     steps: list[tuple[str, ...]] = [] if target.is_cluster else [("up",)]
-    steps += [("token", "create", name, "CLIENT")] if needs_token and not is_batch else []
+    steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
     return f"created {file}; run " + join_texts(", then ", hints)
 
@@ -232,6 +242,7 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
     text = _HEAD + (_BATCH if is_batch else _ONLINE) + (_RECORDING if has_labels else "")
     # Quote the namespace, because YAML reads a name such as `2026` or `no` as another type.
     return text.format(
+        service_gates=SERVICE_GATES,
         backtest=_BACKTEST.format(name=name, where=where) if has_labels else "",
         name=name,
         metadata=f'name: {name}, namespace: "{namespace}"' if namespace else f"name: {name}",
@@ -245,11 +256,12 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
         labels=_format_comment(labels),
         awaited=", ".join(one.name for one in gates),
         max_duration=format_duration(gate.max_duration),
-        gates="\n".join(map(_format_gate, gates)),
+        gates="\n".join(map(format_gate, gates)),
     )
 
 
-def _format_gate(gate: QualityGate) -> str:
+def format_gate(gate: QualityGate) -> str:
+    """Return an Objective gate with its comment."""
     comment = _format_comment(f"{gate.choice} {gate.comment}".lstrip())
     return f"{comment}\n  - {{name: {gate.name}, role: Objective, {gate.fields}}}"
 
@@ -264,13 +276,13 @@ def _find_newest(registry: Registry, name: str) -> str:
     )
 
 
-def inspect_cluster(registry: Registry) -> tuple[str, bool]:
+def inspect_cluster(services: "ClusterServices | None") -> tuple[str, bool]:
     """Return the namespace, if any, and whether its gateway may require `spec.access`."""
-    if registry.installation is None:
+    if services is None:
         return "", False
-    settings = registry.installation.operator_settings
+    settings = services.operator_settings
     is_required = settings is None or settings.get("SLUICE_REQUIRE_ACCESS") == "true"
-    return registry.installation.namespace, is_required
+    return services.namespace, is_required
 
 
 def _format_comment(text: str) -> str:

@@ -41,9 +41,10 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         recorded=(applied.get("status") or {}).get("recordedLabels", 0),
         has_inputs=spec.recording is not None,
         review=_describe_review(gates) if all(one["awaitedIn"] for one in planned) else "",
+        has_package=spec.model.server is None,
     )
     batch = [build_batch_route(need.name, spec.model.uri)] if needs_requests(spec) else []
-    return choose_routes(need) + ([] if spec.stream else batch)
+    return choose_routes(need) + ([] if spec.stream or spec.model.server else batch)
 
 
 def _find_seconds(gate: dict[str, Any]) -> float:

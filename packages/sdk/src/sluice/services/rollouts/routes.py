@@ -68,6 +68,8 @@ class LabelNeed:
     """Whether inputs are recorded, so that reviewers can see them."""
     review: str
     """How many rows of which kind a review needs, or "" if it saves no labels."""
+    has_package: bool = True
+    """False for a user's own server, which no backtest or batch job can run."""
 
 
 def choose_routes(need: LabelNeed) -> list[Route]:
@@ -94,6 +96,8 @@ def count_unfinished_reviews(gates: Iterable[Fields]) -> int:
 
 def _list_backtests(need: LabelNeed) -> Iterator[Route]:
     past, words = need.backtest, ("rollout", "backtest", need.name)
+    if not need.has_package:
+        return
     if past and (past["verdict"] != "Inconclusive" or past["submission"] >= MAX_SUBMISSIONS):
         return
     first = "" if need.has_backtest_step else "add the step `backtest: {}` before the mirror, and "
@@ -127,7 +131,8 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         return []
     waiting = [one for one in status.get("gates", ()) if "wait" in one]
     codes = {one["wait"].get("code") for one in waiting}
-    if "NoRequests" in codes:
+    has_package = "uri" in spec["model"]
+    if "NoRequests" in codes and has_package:
         route = build_batch_route(name_of(body), get_model_uri(spec["model"]))
         restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
         return [route._replace(text=route.text + restart)]
@@ -139,7 +144,9 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         return [route._replace(is_started=True)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
-    if codes & _OBSTACLES or not (gates and is_shadow and status["code"] in _WAITS):
+    if codes & {*_OBSTACLES, "NoRequests"} or not (
+        gates and is_shadow and status["code"] in _WAITS
+    ):
         return []
     need = LabelNeed(
         name=name_of(body),
@@ -150,6 +157,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         recorded=status.get("recordedLabels", 0),
         has_inputs=has_inputs,
         review=_describe_review(gates),
+        has_package=has_package,
     )
     return choose_routes(need)
 

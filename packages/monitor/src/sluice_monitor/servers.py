@@ -1,0 +1,43 @@
+"""Gives a user's own server advice that it can follow, because it has no package to retrain."""
+
+from dataclasses import replace
+from typing import Final
+
+from sluice_core.api.modelmonitor import Signal
+from sluice_core.api.server import Server
+
+from sluice_monitor.assessment import Assessment
+from sluice_monitor.finding import Finding
+
+_DRAFT: Final = "draft the next version with --sample, --target and --predicted"
+_NO_SAMPLE: Final = (
+    "Inputs are not checked without model.sample; draft the next version with --sample"
+)
+_MESSAGES: Final = {
+    "NoReference": "The relay has not reported to the ledger yet",
+    "NoHoldout": f"The error is measured, but has no baseline; to add one, {_DRAFT}",
+    "NoCalibration": "This needs the hold-out predictions of a model package",
+}
+
+
+def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
+    """Return the assessment of a revision, reworded if it is a relayed server."""
+    if server is None or not server.is_relayed:
+        return found
+    note = {"message": "No estimate: it needs the hold-out predictions of a model package."}
+    return replace(
+        found,
+        findings=tuple(_reword(one, has_sample=bool(server.sample)) for one in found.findings),
+        performance=found.performance and found.performance.model_copy(update=note),
+    )
+
+
+def _reword(one: Finding, *, has_sample: bool) -> Finding:
+    if one.signal in {Signal.INPUT_DRIFT, Signal.REFUSED_ROWS} and not has_sample:
+        return Finding(signal=one.signal, alarm=None, reason="NoProfile", message=_NO_SAMPLE)
+    if (one.signal, one.reason) in {
+        (Signal.ANSWER_DRIFT, "NoProfile"),
+        (Signal.LABEL_SHIFT, "NoHoldout"),
+    }:
+        return replace(one, message=_MESSAGES["NoCalibration"])
+    return replace(one, message=_MESSAGES.get(one.reason, one.message))

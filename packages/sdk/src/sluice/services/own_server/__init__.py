@@ -1,0 +1,1 @@
+"""Drafts the deployment of a model that runs in a server of its own."""

@@ -1,0 +1,235 @@
+"""Finds the rows, predictions and scores in one request and its response.
+
+Whatever one response cannot show is an error that names the option to pass.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from sluice_base.text import Option, Text, join_texts
+from sluice_core.errors import SpecError
+from sluice_package.extraction import (
+    Expression,
+    PredictionReader,
+    UnreadableBodyError,
+    count_rows,
+)
+
+from sluice.services.messages.notices import warn
+from sluice.services.own_server.options import Server
+
+BINARY: Final = 2
+_FORMATS: Final = ("instances", "inputs", "dataframe_records", "dataframe_split")
+"""MLflow and TensorFlow Serving accept several of these, so other callers may use another one."""
+_PREDICTION: Final = re.compile(r"(?i)^(y_?)?pred|label|class|^(outputs?|results?|)$")
+_SCORE: Final = re.compile(r"(?i)prob|score|confidence|likelihood")
+_METADATA: Final = re.compile(
+    r"(?i)version|latency|elapsed|threshold|timestamp|logit|_ms$"
+    r"|^(id|request_?id|model_?(name|id)?|status_?code|success|ok|parameters|meta(data)?)$"
+)
+_DEPTH, _SHOWN = 6, 8
+
+
+class _Field(NamedTuple):
+    expression: str
+    name: str
+    value: Any
+
+
+def ask_for(problem: str, hint: str) -> SpecError:
+    """Return the error for something that only the user knows."""
+    return SpecError(problem, hint=hint, code="MissingArgument")
+
+
+def detect_rows(request: Any, response: Any) -> str:
+    """Return the expression for the rows of a request."""
+    options = list(_list_row_options(request, "", _DEPTH))
+    counts = {n for one in _list_fields(response, "", "", _DEPTH) for n in _list_counts(one.value)}
+    fitting = [one for one in options if count_rows(_select(one, request)) in counts] or options
+    if len(fitting) > 1:
+        raise ask_for(
+            "the request does not show which part has the rows", _offer("--rows", fitting)
+        )
+    return fitting[0]
+
+
+def _list_row_options(value: Any, path: str, depth: int) -> Iterator[str]:
+    if not isinstance(value, dict) or not depth:
+        is_flat = isinstance(value, list) and any(isinstance(one, int | float) for one in value)
+        yield from ([f"[{path or '@'}]"] if is_flat else [])
+        yield path or "@"
+        return
+    keys = [key for key in _FORMATS if key in value and not path]
+    inner = [key for key, one in value.items() if one and isinstance(one, list | dict)]
+    if keys and not _has_tensors(value[keys[0]]):
+        yield from _list_row_options(value[keys[0]], " || ".join(_FORMATS), 0)
+    elif keys or len(value) == len(inner) == 1:
+        key = (keys or inner)[0]
+        yield from _list_row_options(value[key], _join(path, key), depth - 1)
+    else:
+        yield path or "@"
+        is_table = all(isinstance(one, list) for one in value.values())
+        for key in () if is_table else inner:
+            yield from _list_row_options(value[key], _join(path, key), depth - 1)
+
+
+def _list_counts(value: Any) -> set[int]:
+    """Return the possible numbers of rows. Numbers that add up to 1 may belong to one row."""
+    is_flat = isinstance(value, list) and all(type(one) is float for one in value)
+    return {count_rows(value), *([1] if is_flat and round(sum(value), 1) == 1 else [])}
+
+
+def _list_fields(document: Any, path: str, name: str, depth: int) -> Iterator[_Field]:
+    try:
+        value = _select(path or "@", document)
+    except UnreadableBodyError:
+        return
+    first = value[0] if value and isinstance(value, list) else value
+    if _has_tensors(value):
+        for one in value:
+            quoted = str(one["name"]).replace("'", r"\'")
+            yield _Field(f"{path}[?name=='{quoted}'] | [0]", str(one["name"]), one)
+    elif first and isinstance(first, list) and _is_ranked(first[0]):
+        yield from _list_fields(document, f"map(&max_by(@, &score), {path or '@'})", name, depth)
+    else:
+        is_object = isinstance(first, dict)
+        if not is_object or all(isinstance(one, int | float) for one in first.values()):
+            yield _Field(path or "@", name, value)
+        each = "[*]" if isinstance(value, list) and "[*]" not in path else ""
+        for key in first if is_object and depth else ():
+            if not _METADATA.search(key):
+                yield from _list_fields(document, _join(path + each, key), key, depth - 1)
+
+
+def detect_response(
+    given: Server, document: Any, rows: int, classes: Sequence[str], name: str
+) -> dict[str, str]:
+    """Return the expressions of `model.response` for the deployment with this name."""
+    found = {key: getattr(given, key) for key in ("prediction", "score", "confidence")}
+    is_ranking = rows == 1 and isinstance(document, list) and len(document) > 1
+    root = "max_by(@, &score)" if is_ranking and _is_ranked(document[0]) else ""
+    fields = list(_list_fields(document, root, "", _DEPTH))
+
+    def select(role: str) -> list[_Field]:
+        free = (one for one in fields if one.expression not in found.values())
+        readers = ((one, {"classes": classes, **found, role: one.expression}) for one in free)
+        return [one for one, response in readers if _can_read(response, document, rows)]
+
+    if not given.prediction:
+        names = {name.lower(), given.target.lower()}
+        found["prediction"] = _choose_prediction(select("prediction"), fields, classes, names)
+    if classes and not (given.score or given.confidence):
+        confidences = select("confidence") if found["prediction"] else []
+        found |= _choose_score(given, select("score"), confidences, classes)
+    if not (found["prediction"] or found["score"]):
+        shown = "; ".join(f"{one.expression} is {_preview(one.value)}" for one in fields[:_SHOWN])
+        wanted = f"class ({', '.join(classes[:_SHOWN])})" if classes else "number"
+        raise ask_for(
+            f"the response has no {wanted} for each of the request's rows ({rows}):"
+            f" {shown or _preview(document)}",
+            Text("pass {--prediction}, or correct {--classes} or {--rows}"),
+        )
+    return {key: expression for key, expression in found.items() if expression}
+
+
+def _choose_prediction(
+    readable: list[_Field], fields: list[_Field], classes: Sequence[str], names: set[str]
+) -> str:
+    readable = [one for one in readable if not (classes and _SCORE.search(one.name))]
+    known = [one for one in readable if _PREDICTION.search(one.name) or one.name.lower() in names]
+    chosen = known or readable
+    if not chosen:
+        return ""
+    value = _find_first(chosen[0].value)
+    is_alone = sum(not isinstance(_find_first(one.value), dict | str) for one in fields) == 1
+    may_be_score = len(classes) == BINARY and type(value) is float and value in {0, 1} and is_alone
+    if chosen[1:] or may_be_score or not (known or is_alone or (classes and type(value) is str)):
+        hint = _offer("--prediction", [one.expression for one in chosen])
+        hint += Text(", or {--score} if it is a probability") if classes else ""
+        raise ask_for("one response does not show which value is the prediction", hint)
+    return chosen[0].expression
+
+
+def _choose_score(
+    given: Server, scores: list[_Field], confidences: list[_Field], classes: Sequence[str]
+) -> dict[str, str]:
+    options = [
+        one
+        for one in scores or confidences
+        if _SCORE.search(one.name) or isinstance(_find_first(one.value), float | dict)
+    ]
+    complete = [one for one in options if one in scores and not is_single(one.value, classes)]
+    if len(complete) == 1:
+        return {"score": complete[0].expression}
+    if not options:
+        return {}
+    expressions = [one.expression for one in options]
+    hints = [_offer("--score", expressions) + Text(" if it is that of the class in {--positive}")]
+    hints = hints if scores else []
+    if confidences:
+        hints.append(_offer("--confidence", expressions) + " if it is that of the predicted class")
+    problem = f"one response does not show which class `{expressions[0]}` is the probability of"
+    if not given.prediction:
+        hints += [Text("pass only {--prediction} to ignore it")] if confidences else []
+        raise ask_for(problem, join_texts(", or ", hints))
+    warn(Text("probabilities are not judged, because {}; {}", problem, join_texts(", or ", hints)))
+    return {}
+
+
+def is_single(score: Any, classes: Sequence[str]) -> bool:
+    """Return whether a selected score has one number for each row, instead of one per class."""
+    if _has_tensors([score]):
+        return len(score["data"]) == count_rows(score) and is_single(score["data"], classes)
+    first = score[0] if isinstance(score, list) else score
+    if isinstance(first, list | dict):
+        return isinstance(first, list) and len(first) == 1
+    return count_rows(score) != len(classes) or 1 not in _list_counts(score)
+
+
+def has_class_names(score: Any) -> bool:
+    """Return whether a selected score names the class of each probability."""
+    return isinstance(_find_first(score), dict)
+
+
+def _can_read(response: Mapping[str, Any], document: Any, rows: int) -> bool:
+    try:
+        PredictionReader(response).read(document, {rows})
+    except UnreadableBodyError:
+        return False
+    return True
+
+
+def _find_first(value: Any) -> Any:
+    value = value["data"] if _has_tensors([value]) else value
+    while value and isinstance(value, list):
+        value = value[0]
+    return value
+
+
+def _has_tensors(value: Any) -> bool:
+    items = value if value and isinstance(value, list) else [None]
+    return all(isinstance(one, dict) and one.keys() >= {"name", "shape", "data"} for one in items)
+
+
+def _is_ranked(value: Any) -> bool:
+    """Hugging Face can return every class of a row in this form."""
+    return isinstance(value, dict) and value.keys() == {"label", "score"}
+
+
+def _select(expression: str, document: Any) -> Any:
+    return Expression("the expression", expression).select(document)
+
+
+def _join(path: str, key: str) -> str:
+    name = key if key.isascii() and key.isidentifier() else json.dumps(key)
+    return f"{path}.{name}" if path else name
+
+
+def _offer(flag: str, expressions: Sequence[str]) -> Text:
+    return "pass " + join_texts(" or ", (Option(flag, one) for one in expressions[:_SHOWN]))
+
+
+def _preview(value: Any) -> str:
+    return json.dumps(value["data"] if _has_tensors([value]) else value)[:60]

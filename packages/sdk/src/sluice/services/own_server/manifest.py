@@ -1,0 +1,171 @@
+"""`sluice rollout init --url`: the commented ModelDeployment for a server."""
+
+import math
+import shlex
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+from sluice_base.allowlist import format_host, qualify_image
+from sluice_base.text import Text
+from sluice_components.errors import ProjectError
+from sluice_components.project.yaml_document import parse_value
+from sluice_core.api.gate import Labels
+from sluice_core.api.load import parse_documents
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.server import BASE_PATH
+from sluice_core.errors import SpecError
+from sluice_kube.resources import Object
+
+from sluice.services.installation.cluster_services import connect
+from sluice.services.installation.governance_objects import is_governed
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform
+from sluice.services.own_server.draft import draft_model
+from sluice.services.own_server.options import Server
+from sluice.services.policy.canary_policy import build_canary_gate
+from sluice.services.policy.deployment_file import (
+    SERVICE_GATES,
+    build_default_gate,
+    format_gate,
+    format_next_steps,
+    inspect_cluster,
+    report_draft,
+)
+from sluice.services.project import require_name
+from sluice.services.rollouts.status import open_rollouts
+
+_TEMPLATE: Final = """\
+# Callers use the base URL GATEWAY{base_path}.
+# `sluice rollout plan -f {file}{where}` explains the steps and gates.
+apiVersion: sluice.dev/v1alpha1
+kind: ModelDeployment
+metadata: {metadata}
+spec:
+  model:
+{model}
+  strategy:
+    type: Canary
+    steps:
+    - {first_step}
+    - analysis: {{gates: [{awaited}, slo, rejections], maxDuration: {max_duration}}}
+{later_steps}\
+  gates:
+{gates}
+{service_gates}
+  {access}access: {{tokens: {{}}}}  # require a token: sluice token create {name} CLIENT{where}
+"""
+_STEP: Final = """\
+    - setWeight: {}
+    - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
+"""
+_COMMENTS: Final = {
+    "version": "To roll out the next version, change these two lines and apply the file again.",
+    "request": "Each version must answer `example` before it gets traffic.",
+    "baseline": "A new deployment starts with this version. Update it when you retire that one.",
+    "response": "JMESPath expressions select what is recorded. Responses stay unchanged.",
+    "allowMirroring": "A candidate gets copies of requests, which repeat any side effects.",
+}
+
+
+def format_manifest(
+    target: Target,
+    name: str,
+    server: Server,
+    *,
+    file: Path = Path(),
+    has_labels: bool,
+    labels: Labels | None,
+    is_batch: bool,
+) -> str:
+    """Return a valid ModelDeployment with the default policy for the server's objective."""
+    require_name(name)
+    if is_batch:
+        raise SpecError(
+            "batch prediction needs a model package",
+            hint=Text("omit {--batch}, or import the model with {sluice package --from}"),
+            code="ConflictingArguments",
+        )
+    with connect(target) if target.is_cluster else nullcontext() as services:
+        namespace, needs_token = inspect_cluster(services)
+    is_shadow = server.allow_mirroring
+    build = build_default_gate if is_shadow else build_canary_gate
+    model, gate = draft_model(
+        target, name, server, partial(build, has_labels=has_labels, labels=labels)
+    )
+    if server.image and is_governed(open_rollouts(target), {}):
+        model = {**model, "digest": model["image"].partition("@")[2]}
+    gates = (gate, *gate.companions)
+    text = _TEMPLATE.format(
+        name=name,
+        base_path=BASE_PATH.format(deployment=name),
+        file=shlex.quote(str(file)),
+        where=f" -n {namespace}" if namespace else "",
+        metadata=_dump({"name": name} | ({"namespace": namespace} if namespace else {})),
+        model="\n".join(f"    {line}" for line in _format_model(model)),
+        first_step="mirror: {percent: 100}" if is_shadow else "setWeight: 10",
+        awaited=", ".join(one.name for one in gates),
+        max_duration=format_duration(gate.max_duration),
+        later_steps="".join(map(_STEP.format, (10, 50) if is_shadow else (50,))),
+        gates="\n".join(map(format_gate, gates)),
+        service_gates=SERVICE_GATES,
+        access="" if needs_token else "# ",
+    )
+    parse_documents([parse_value(text)])
+    report_draft(target, name, gate, labels)
+    if target.is_cluster or server.image:
+        _report_allowlist(model)
+    return text
+
+
+def write_manifest(
+    target: Target, name: str, server: Server, file: Path | None, **policy: Any
+) -> str:
+    """Write the result of `format_manifest` to a new file, and describe the next steps."""
+    file = file or Path(f"{name}.yaml")
+    if file.exists():
+        raise ProjectError(
+            f"{file} already exists",
+            hint=Text("change its `version` and address, or choose another file with {--file}"),
+            code="FileExists",
+        )
+    text = format_manifest(target, name, server, file=file, **policy)
+    with file.open("x", encoding="utf-8") as created:
+        created.write(text)
+    steps = format_next_steps(target, name, file, needs_token="access" in parse_value(text)["spec"])
+    gateway = "GATEWAY" if target.is_cluster or server.image else "http://127.0.0.1:9000"
+    return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
+
+
+def _report_allowlist(model: Object) -> None:
+    both = (model["baseline"], model)
+    if "image" in model:
+        key, entries = "Images", {qualify_image(one["image"]).partition("@")[0] for one in both}
+    else:
+        key, entries = "Hosts", {format_host(one["url"]) for one in both}
+    inform(f"the cluster's seldon.relay.allowed{key} must allow {', '.join(sorted(entries))}")
+
+
+def _format_model(model: Object) -> list[str]:
+    lines = []
+    for key in sorted(model, key=lambda one: one not in {"version", "url", "image", "baseline"}):
+        lines += [f"# {_COMMENTS[key]}"] if key in _COMMENTS else []
+        if key in {"request", "response"}:
+            lines += [f"{key}:", *(f"  {name}: {_dump(one)}" for name, one in model[key].items())]
+        else:
+            lines.append(f"{key}: {_dump(model[key])}")
+    return lines
+
+
+def _dump(value: Any) -> str:
+    """Return one line of YAML. Strings are quoted, because kubectl reads even `y` as a boolean."""
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key}: {_dump(one)}" for key, one in value.items()) + "}"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_dump, value))}]"
+    if not isinstance(value, str):
+        return str(value).lower()
+    style = "'" if '"' in value and value.isprintable() else '"'
+    return yaml.safe_dump(value, default_style=style, width=math.inf, allow_unicode=True).strip()

@@ -1,0 +1,158 @@
+"""Sends one request to a user's server, with the credentials that its relay will have."""
+
+import asyncio
+import json
+import os
+import re
+import ssl
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, Final
+
+import httpx
+from sluice_base.allowlist import format_host, is_url_listed
+from sluice_base.network import find_proxy, load_authorities
+from sluice_base.text import Option, Text
+from sluice_core.errors import SpecError
+from sluice_kube.errors import ExternalError
+
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target
+from sluice.services.messages.notices import inform
+
+TIMEOUT_SECONDS = 15.0
+MAX_BYTES: Final = 8 << 20
+_HOSTS, _TOKEN, _HEADERS = (f"SLUICE_RELAY_{key}" for key in ("HOSTS", "TOKEN", "HEADERS"))
+_AUTHORITY: Final = "ca.crt"
+_HEADER: Final = re.compile(r"([\w-]+): *([ -~]*)", re.ASCII)
+_EXCERPT: Final = 300
+_OFFLINE: Final = Text(
+    "start the server, or if this machine cannot reach it, pass a saved response with {--response}"
+)
+
+
+def read_body(given: Any, flag: str) -> Any:
+    """Return the JSON document that a value, a JSON text or a file contains."""
+    try:
+        if isinstance(given, str) and re.match(r'\s*([{\["]|(-?[\d.]+|true|false)$)', given):
+            return json.loads(given)
+        if isinstance(given, str | os.PathLike):
+            return json.loads(Path(given).expanduser().read_bytes())
+        return json.loads(json.dumps(given))
+    except (OSError, TypeError, ValueError, RecursionError) as error:
+        raise SpecError(
+            Text("cannot read {} as JSON: {}", Option(flag), error),
+            hint="pass one JSON body, or the path of a file with it",
+            code="InvalidJson",
+        ) from None
+
+
+def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str]:
+    """Return the keys of a local Secret, or else the environment variables with their names."""
+    folder = target.home / "secrets" / name
+    if target.is_cluster or not folder.is_dir():
+        keys = {key: os.environ[key] for key in (_TOKEN, _HEADERS) if os.environ.get(key)}
+        if not (keys or target.is_cluster):
+            raise SpecError(
+                f"{folder} does not exist",
+                hint=f"set {_TOKEN} or {_HEADERS} to create it",
+                code="MissingSecret",
+            )
+        return keys | {_HOSTS: ",".join(dict.fromkeys(map(format_host, urls)))}
+    keys = {one.name: one.read_text(errors="replace") for one in folder.iterdir() if one.is_file()}
+    for url in urls:
+        if not is_url_listed(url, keys.get(_HOSTS, "").replace(",", " ").split()):
+            raise SpecError(
+                f"the Secret {name} is not for {format_host(url)}",
+                hint=f"add that to {folder / _HOSTS}",
+                code="MissingSecret",
+            )
+    return keys
+
+
+def save_secret(target: Target, name: str, keys: Mapping[str, str]) -> None:
+    """Create a local Secret unless it exists. For a cluster, report what it must contain."""
+    folder = target.home / "secrets" / name
+    if target.is_cluster:
+        inform(f"the Secret {name} needs {_HOSTS}={keys[_HOSTS]}, and {_TOKEN} or {_HEADERS}")
+    elif not folder.is_dir():
+        open_home(target.home).create()
+        folder.mkdir(mode=0o700, parents=True)
+        for key, value in keys.items():
+            (folder / key).touch(mode=0o600)
+            (folder / key).write_text(value)
+        inform(f"stored the credentials in {folder}")
+
+
+def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
+    """Return the JSON response. Redirects are not followed, and time and size are limited.
+
+    Raises:
+        ExternalError: There was no complete response.
+        SpecError: The response is not a successful one with JSON.
+    """
+    headers = _build_headers(secret)
+    try:
+        with ThreadPoolExecutor(1) as pool:  # a notebook's thread has an event loop already
+            post = _post(url, request, headers, secret.get(_AUTHORITY))
+            response, body = pool.submit(asyncio.run, post).result()
+    except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
+        late = f"no complete response within {TIMEOUT_SECONDS:g} seconds"
+        cause = late if isinstance(error, TimeoutError) else str(error) or type(error).__name__
+        raise ExternalError(f"{url}: {cause}", hint=_OFFLINE, code="EndpointUnavailable") from None
+    problem, hint = f"status {response.status_code}", Text("check {--url} and {--request}")
+    if len(body) > MAX_BYTES:
+        problem, hint = f"more than {MAX_BYTES >> 20} MiB", Text("send fewer rows in {--request}")
+    elif response.is_redirect:
+        problem = f"a redirect to {response.headers.get('location', '').partition('?')[0]!r}"
+        hint = Text("Sluice follows no redirects, so pass the final URL")
+    elif response.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
+        hint = Text("set {} or {}, and pass {--secret NAME}", _TOKEN, _HEADERS)
+        hint = Text("check the credentials of {--secret}") if headers else hint
+    elif response.is_success:
+        try:
+            return json.loads(body)
+        except (ValueError, RecursionError):
+            problem = f"{response.headers.get('content-type', '')!r} that is not one JSON document"
+    else:
+        text = body.decode(errors="replace")
+        for word in " ".join(headers.values()).split():  # a debug page may repeat them
+            text = text.replace(word, "***")
+        problem += f": {text[:_EXCERPT]!r}"
+    raise SpecError(f"{url} responded with {problem}", hint=hint, code="UnexpectedResponse")
+
+
+def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
+    lines = secret.get(_HEADERS, "").splitlines()
+    lines += [f"Authorization: Bearer {secret[_TOKEN].strip()}"] if _TOKEN in secret else []
+    found = [_HEADER.fullmatch(line.strip()) for line in lines if line.strip()]
+    if not all(found):
+        raise SpecError(
+            "the credentials are not valid HTTP headers",
+            hint=f"put one token in {_TOKEN}, or lines of `Name: value` in {_HEADERS}",
+            code="InvalidToken",
+        )
+    return {one[1].lower(): one[2] for one in found if one}
+
+
+async def _post(
+    url: str, request: Any, headers: dict[str, str], authority: str | None
+) -> tuple[httpx.Response, bytearray]:
+    trust = ssl.create_default_context(cadata=authority) if authority else None
+    plain, body = {"content-type": "application/json", "accept-encoding": "identity"}, bytearray()
+    async with (
+        asyncio.timeout(TIMEOUT_SECONDS),
+        httpx.AsyncClient(
+            proxy=find_proxy(url, os.environ),
+            verify=trust or load_authorities(os.environ),
+            trust_env=False,
+            timeout=2 * TIMEOUT_SECONDS,
+        ) as http,
+        http.stream("POST", url, content=json.dumps(request), headers=plain | headers) as response,
+    ):
+        async for chunk in response.aiter_bytes():
+            body += chunk
+            if len(body) > MAX_BYTES:
+                break
+    return response, body
