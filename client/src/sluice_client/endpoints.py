@@ -144,6 +144,12 @@ class ModelEndpoint:
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise build_unexpected(request, _V2) from error
+        if parameters.get("engine") == "relay":
+            raise InvalidInputError(
+                f"{self._name} is a server with its own API; use curl or its own client, with the"
+                f" base path /v2/models/{self._name}/server on the gateway",
+                code="OwnApi",
+            )
         optional = {found.time_input: "BYTES"} if found.time_input else {}
         self._subject_columns |= {found.subject_column}
         self.declare({**found.looked_up, **optional, **inputs})

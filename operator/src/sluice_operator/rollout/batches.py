@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta
 
 from sluice_core.api.metric import BURST_METRICS
+from sluice_core.api.server import BASE_PATH, ServerRequest
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_core.phase import Phase
 
@@ -43,6 +44,10 @@ def describe_missing_requests(spec: Spec, status: Status, now: datetime) -> str:
     """Return why the step cannot end on batches alone, with the remedy, or ""."""
     if not (names := find_gates_without_requests(spec, status, now)):
         return ""
+    if spec.model.is_relayed:
+        path = (spec.model.request or ServerRequest()).path
+        base = BASE_PATH.format(deployment=status.deployment)
+        return f"No request has been counted. Callers must POST to {base}{path} on the gateway"
     return (
         f"No online request has been counted, and batches cannot satisfy {', '.join(names)}. If"
         " this model only scores batches, apply the policy from `sluice rollout init"

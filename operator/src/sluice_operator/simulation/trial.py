@@ -6,6 +6,7 @@ from enum import StrEnum
 
 import numpy as np
 from sluice_core.api.metric import ERROR_METRICS
+from sluice_core.api.server import Server
 from sluice_core.api.v1alpha1 import BacktestStep, Spec, Step
 from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb
@@ -128,12 +129,15 @@ def run_trial(trial: Trial, seed: int) -> RolloutResult:
 
 
 def _skip_backtest(spec: Spec) -> Spec:
-    """Remove the sources of a backtest, because a simulation has no past labels."""
+    """Remove the sources of a backtest and any server, because a simulation has neither."""
     steps = tuple(
         Step(backtest=BacktestStep()) if one.backtest else one for one in spec.strategy.steps
     )
     strategy = spec.strategy.model_copy(update={"steps": steps})
-    return spec.model_copy(update={"strategy": strategy, "retraining": None, "recording": None})
+    model = spec.model.model_copy(update={**dict(Server()), "baseline": None})
+    return spec.model_copy(
+        update={"model": model, "strategy": strategy, "retraining": None, "recording": None}
+    )
 
 
 def _build_world(trial: Trial, seed: int) -> World:

@@ -15,7 +15,13 @@ from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
-from sluice_monitor.drift_message import format_change, format_drift, format_names, format_refusals
+from sluice_monitor.drift_message import (
+    CYCLE_ADVICE,
+    format_change,
+    format_drift,
+    format_names,
+    format_refusals,
+)
 from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
 from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
@@ -239,10 +245,7 @@ class DriftChecker:
         if drifted:
             swings = state.columns[Part.INPUTS][drifted[0].name].cycles.usual.any()
             if swings and not self._reference.variation.inputs:
-                note += (
-                    "; this may be a normal cycle: set `time` in sluice.yaml and retrain, so that"
-                    " the package records its usual variation"
-                )
+                note += f"; this may be a normal cycle{CYCLE_ADVICE}"
             weight = sum(one.importance for one in drifted)
             matters = f"; drifted inputs have {weight:.0%} of the model's feature importance"
             found = judge_drifted_inputs(drifted)

@@ -10,6 +10,10 @@ from sluice_package.shares import NEW_CATEGORIES
 from sluice_monitor.column_drift import Change
 
 MAX_NAMES: Final = 3
+REJECTED = "were rejected for violating the model's input schema"
+CYCLE_ADVICE = (
+    ": set `time` in sluice.yaml and retrain, so that the package records its usual variation"
+)
 
 
 def format_change(change: Change, where: str, new_categories: Mapping[str, int]) -> str:
@@ -33,10 +37,7 @@ def format_refusals(change: Change, columns: Mapping[str, int]) -> str:
     refused = int(change.counts[MISSING])
     names = format_names(sorted(columns, key=lambda name: -columns[name]))
     cause = f", most recently in {names}" if refused and names else ""
-    return (
-        f"{refused:,} of {change.rows:,} rows were rejected for violating the model's input"
-        f" schema{cause}"
-    )
+    return f"{refused:,} of {change.rows:,} rows {REJECTED}{cause}"
 
 
 def format_names(names: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.server import Server
 
 from sluice_monitor.assessment import Assessment
+from sluice_monitor.drift_message import CYCLE_ADVICE, REJECTED
 from sluice_monitor.finding import Finding
 
 _DRAFT: Final = "draft the next version with --sample, --target and --predicted"
@@ -17,6 +18,15 @@ _MESSAGES: Final = {
     "NoReference": "The relay has not reported to the ledger yet",
     "NoHoldout": f"The error is measured, but has no baseline; to add one, {_DRAFT}",
     "NoCalibration": "This needs the hold-out predictions of a model package",
+}
+_PHRASES: Final = {
+    REJECTED: "were served, but do not match model.sample",
+    CYCLE_ADVICE: ": extend monitor.warmUp, or add the input to monitor.ignoreColumns",
+    "are rejected as invalid": "do not match model.sample",
+    " in training)": " in the sample)",
+    " on the hold-out": " in the sample",
+    "hold-out rows": "sample rows",
+    "the model package": "the sample",
 }
 
 
@@ -40,4 +50,7 @@ def _reword(one: Finding, *, has_sample: bool) -> Finding:
         (Signal.LABEL_SHIFT, "NoHoldout"),
     }:
         return replace(one, message=_MESSAGES["NoCalibration"])
-    return replace(one, message=_MESSAGES.get(one.reason, one.message))
+    message = _MESSAGES.get(one.reason, one.message)
+    for phrase, own in _PHRASES.items():
+        message = message.replace(phrase, own)
+    return replace(one, message=message)

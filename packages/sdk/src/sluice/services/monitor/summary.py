@@ -31,7 +31,7 @@ _ALARMS: Final[dict[str, str]] = {
     Signal.DECAY: "Predictions have become worse.",
     Signal.KPI_DECLINE: "A business metric has declined.",
     Signal.FEATURE_SKEW: "Served features differ from those in training.",
-    Signal.REFUSED_ROWS: "The model is rejecting invalid rows.",
+    Signal.REFUSED_ROWS: "Requests have invalid rows.",
     Signal.LABEL_SHIFT: "The labels differ from what the predictions imply.",
     Signal.ANSWER_DRIFT: "Predictions have drifted.",
     Signal.SILENCE: "Requests have stopped arriving.",

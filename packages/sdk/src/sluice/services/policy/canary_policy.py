@@ -8,7 +8,7 @@ from typing import Final
 from sluice_base.text import Text
 from sluice_core.api.gate import Gate, Labels
 from sluice_core.api.metric import METRICS
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import LONGEST, format_duration
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
 from sluice_core.text import to_one_line
@@ -65,7 +65,7 @@ def build_canary_gate(
     main, *others = (_describe(one, maturity) for one in build_canary_gates(known))
     others += [_CLASS_SHARES] if package.contract.classes[2:] else []  # accuracy hides a rare class
     limit = MAX_DURATION_FOR_RARE_CLASS if objective.goal is Goal.DETECT else main.max_duration
-    main = replace(main, companions=tuple(others), max_duration=limit)
+    main = replace(main, companions=tuple(others), max_duration=min(limit + maturity, LONGEST))
     return add_segments(main, read_segments(package))
 
 

@@ -43,7 +43,7 @@ from sluice.services.policy.plan_forecast import (
     format_assumptions,
     format_estimate,
 )
-from sluice.services.policy.plan_model import PlannedModel, read_model
+from sluice.services.policy.plan_model import PlannedModel, describe_server, read_model
 from sluice.services.policy.plan_routes import plan_routes
 from sluice.services.rollouts.hypotheses import (
     describe_harm,
@@ -92,7 +92,10 @@ def build_plans(
     plans = []
     for wanted in found.deployments:
         spec = place.in_force(wanted.spec, found.gates)
-        model = read_model(spec.model.uri, target, workspace, Path(source).parent)
+        if server := spec.model.server:
+            model = describe_server(server)
+        else:
+            model = read_model(spec.model.uri, target, workspace, Path(source).parent)
         kept = place.read_retention() if isinstance(place, Home) else find_cluster_retention(spec)
         forecast = partial(
             LabelForecast, traffic=traffic, retention=kept, is_cluster=target.is_cluster

@@ -10,10 +10,12 @@ from urllib.parse import unquote, urlsplit
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.server import Server, ServerResponse
 from sluice_core.tally import ModelObjective
-from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.rollout.objective import choose_objective
+from sluice_operator.rollout.model_interface import ModelInterface, ObjectiveInterface
+from sluice_operator.rollout.objective import choose_objective, convert_objective
 from sluice_operator.simulation.labels_needed import ClassResult, HoldoutFigures
+from sluice_package.objective import Goal, Objective, choose_positive, read_objective
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
@@ -52,6 +54,25 @@ def read_model(uri: str, target: Target, workspace: Path, folder: Path) -> Plann
         return PlannedModel(problem=hide_passwords(str(error)))
 
 
+def describe_server(server: Server) -> PlannedModel:
+    """Return what the spec states about a user's own server, which has no hold-out figures."""
+    response = server.response or ServerResponse()
+    classes, usual = response.classes, Goal.CLASSIFY if response.classes else Goal.AMOUNT
+    objective = Objective(
+        goal=Goal(server.objective.goal) if server.objective else usual,
+        positive=choose_positive(dict.fromkeys(classes, 0), response.positive),
+        has_probabilities=bool(response.score or response.confidence),
+        loss=None if classes else "squared",
+    )
+    if server.sample and not server.objective:
+        return PlannedModel(problem="model.sample has the objective")
+    return PlannedModel(
+        objective=convert_objective(ObjectiveInterface.model_validate(objective.model_dump())),
+        purpose=objective.describe(),
+        may_have_segments=bool(server.sample),
+    )
+
+
 def _read_registered(uri: str, target: Target, workspace: Path) -> PlannedModel:
     if not choose_installation(target).has_registry(workspace):
         return PlannedModel(problem="the workspace has no registry")
@@ -64,7 +85,6 @@ def _read_registered(uri: str, target: Target, workspace: Path) -> PlannedModel:
 def _describe(package: "ModelPackage") -> PlannedModel:
     from sluice_package.holdout import read_holdout_performance  # noqa: PLC0415 - slow to import
     from sluice_package.interface import describe_interface  # noqa: PLC0415 - slow to import
-    from sluice_package.objective import read_objective  # noqa: PLC0415 - slow to import
     from sluice_package.segments import read_segments  # noqa: PLC0415 - slow to import
 
     objective, figures = read_objective(package), HoldoutFigures()
