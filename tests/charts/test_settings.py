@@ -123,7 +123,7 @@ def test_the_ledger_reads_a_retention_period_that_is_set() -> None:
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     secret = named(rendered(profile("kind")), "Secret", "sluice-ledger")
     words = {key: base64.b64decode(value) for key, value in secret["data"].items()}
-    (tmp_path / "tokens.json").write_bytes(words["tokens-2.json"])
+    (tmp_path / "tokens.json").write_bytes(words["tokens-3.json"])
     tokens = TokenStore(tmp_path / "tokens.json")
     may = {
         name: entry.scopes
@@ -137,6 +137,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "console-token": (Scope.REVIEW, Scope.LABEL, Scope.AUDIT),
         "serving-token": (Scope.WRITE,),
         "label-token": (Scope.LABEL,),
+        "log-token": (Scope.LOG,),
         "erase-token": (Scope.ERASE,),
         "monitor-token": (Scope.READ, Scope.MONITOR),
         "streams-token": (Scope.WRITE, Scope.LABEL, Scope.MONITOR),
@@ -144,7 +145,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "training-token": (Scope.REVIEW, Scope.RECORD),
     }
     assert tokens.find_entry("guessed") is None
-    assert words["tokens.json"] == words["tokens-2.json"]  # `existingSecret` reads the first
+    assert words["tokens.json"] == words["tokens-3.json"]  # `existingSecret` reads the first
 
 
 @pytest.mark.parametrize(

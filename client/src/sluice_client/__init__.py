@@ -16,6 +16,7 @@ from sluice_client.errors import (
 )
 
 if TYPE_CHECKING:
+    from sluice_client.logger import LogStats, PredictionLogger
     from sluice_client.predictor import AsyncPredictor, Predictor
     from sluice_client.results import ModelMetadata, Prediction, Submission
 
@@ -23,9 +24,11 @@ __all__ = [
     "AccessError",
     "AsyncPredictor",
     "InvalidInputError",
+    "LogStats",
     "ModelMetadata",
     "NotFoundError",
     "Prediction",
+    "PredictionLogger",
     "Predictor",
     "SluiceError",
     "SluiceWarning",
@@ -38,6 +41,7 @@ def __getattr__(name: str) -> object:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = "predictor" if name.endswith("Predictor") else "results"
+    module = "logger" if name in {"LogStats", "PredictionLogger"} else module
     return getattr(import_module(f"{__name__}.{module}"), name)
 
 

@@ -56,7 +56,7 @@ class _Base(Generic[Http]):
             )
         self.name = name
         self._server = Server(
-            url=_parse_url(url, "url"),
+            url=parse_url(url, "url"),
             token=os.environ.get("SLUICE_TOKEN", "") if token is None else token,
             timeout=timeout,
             retries=retries,
@@ -75,8 +75,8 @@ class _Base(Generic[Http]):
     def _ledger(self) -> Server:
         url = self._ledger_url or os.environ.get("SLUICE_LEDGER_URL")
         return Server(
-            url=_parse_url(url, "ledger_url") if url else self._server.url,
-            token=_read_ledger_token if self._ledger_token is None else self._ledger_token,
+            url=parse_url(url, "ledger_url") if url else self._server.url,
+            token=read_ledger_token if self._ledger_token is None else self._ledger_token,
             timeout=self._server.timeout,
             retries=self._server.retries,
         )
@@ -366,7 +366,8 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
             return error
 
 
-def _parse_url(text: str, argument: str) -> httpx.URL:
+def parse_url(text: str, argument: str) -> httpx.URL:
+    """Return the base URL in an argument."""
     with suppress(httpx.InvalidURL):
         url = httpx.URL(text if "://" in text else f"http://{text}")
         if url.scheme in {"http", "https"} and url.host and "/v2/models/" not in url.path:
@@ -378,7 +379,7 @@ def _parse_url(text: str, argument: str) -> httpx.URL:
     )
 
 
-def _read_ledger_token() -> str:
+def read_ledger_token() -> str:
     """Return the current token. The file is read for each request, because tokens are rotated."""
     file = os.environ.get("SLUICE_LEDGER_TOKEN_FILE")
     token = os.environ.get("SLUICE_LEDGER_TOKEN", "")

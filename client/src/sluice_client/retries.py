@@ -52,7 +52,7 @@ class Request:
 
     url: httpx.URL
     headers: Mapping[bytes, bytes]
-    body: Mapping[str, Any] | None = None
+    body: Mapping[str, Any] | bytes | None = None
     """The JSON body of a POST, or None for a GET."""
     deadline: float
     """The end of the caller's timeout, on the monotonic clock."""
@@ -75,7 +75,7 @@ class Request:
         return client.build_request(
             "GET" if body is None else "POST",
             self.url,
-            content=None if body is None else json.dumps(body).encode(),
+            content=body if body is None or isinstance(body, bytes) else json.dumps(body).encode(),
             headers={**self.headers, **kind},
             extensions={"timeout": _TimeLeft(self)},
         )
@@ -124,7 +124,7 @@ def send(request: Request, retries: int) -> Exchange[httpx.Response]:
         attempt += 1
     if isinstance(outcome, httpx.Response):
         return outcome
-    raise _describe_failure(request, outcome) from outcome
+    raise describe_failure(request, outcome) from outcome
 
 
 def _choose_wait(request: Request, outcome: Outcome, attempt: int) -> float | None:
@@ -152,7 +152,8 @@ def _read_retry_after(response: httpx.Response) -> float | None:
     return None
 
 
-def _describe_failure(request: Request, error: httpx.RequestError) -> UnavailableError:
+def describe_failure(request: Request, error: httpx.RequestError) -> UnavailableError:
+    """Return the exception for a request without a response."""
     if isinstance(error, httpx.ReadTimeout | httpx.WriteTimeout | httpx.PoolTimeout):
         return UnavailableError(
             f"{request.shown_url} did not respond within the timeout",

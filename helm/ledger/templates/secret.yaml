@@ -12,6 +12,8 @@
 {{- if $scopes }}{{ $earlier = append $earlier (merge (dict "scopes" (splitList " " $scopes)) $entry) }}{{ end }}
 {{- $holders = append $holders (merge (dict "scopes" (append (splitList " " $scopes) (get $added $who) | compact)) $entry) }}
 {{- end }}
+{{- $_ := set $tokens "log-token" (include "sluice.kept" (list $ $name "log-token" 43)) }}
+{{- $all := append $holders (dict "name" "log" "scopes" (list "log") "sha256" (get $tokens "log-token" | b64dec | sha256sum)) }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -23,10 +25,11 @@ metadata:
 type: Opaque
 data:
   {{- toYaml $tokens | nindent 2 }}
-  {{- /* During an upgrade, the old Pods reload tokens.json, and would reject the audit log's scopes.
+  {{- /* During an upgrade, the old Pods reload their file, and would reject newer scopes.
          A new one is complete, because `helm template` also makes Secrets for `existingSecret`. */}}
   {{- $stored := get (default dict (lookup "v1" "Secret" .Release.Namespace $name).data) "tokens.json" | b64dec }}
   {{- $isOld := and (ne $stored "") (not (contains "operate" $stored)) }}
-  tokens.json: {{ dict "tokens" (ternary $earlier $holders $isOld) | toJson | b64enc }}
+  tokens.json: {{ dict "tokens" (ternary $earlier $all $isOld) | toJson | b64enc }}
   tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
+  tokens-3.json: {{ dict "tokens" $all | toJson | b64enc }}
 {{- end }}

@@ -34,6 +34,7 @@ from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_
 from sluice_operator.controller.backend_move import BackendPair, find_running, needs_relay
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
+from sluice_operator.controller.log_engine import LogEngines
 from sluice_operator.controller.manager import Operator
 from sluice_operator.controller.monitor_states import WATCH_SECONDS
 from sluice_operator.controller.pending_actions import PendingActions
@@ -111,10 +112,13 @@ class SharedClients:
     """The URL of the ledger for model servers, or empty if they cannot reach it."""
     ledger_token: LedgerToken | None = None
     quotas: QuotaRefusals | None = None
+    logs: LogEngines = field(default_factory=LogEngines)
     clock: Callable[[], datetime]
 
     def clients(self, body: Object, spec: Spec) -> Clients:
         """Return the clients of one deployment."""
+        if spec.is_external:
+            return self.logs.open(body, spec, self.ledger, self.clock)
         engine = self.engine(body, spec)
         serving: ServingEngine = engine
         if self.quotas is not None:

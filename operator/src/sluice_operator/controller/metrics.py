@@ -10,7 +10,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.controller.health import MOST_DEPLOYMENTS
-from sluice_core.phase import DEGRADED, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase
 from sluice_core.types import Revision
 from typing_extensions import override
 
@@ -195,5 +195,11 @@ class Metrics:
     def count(self, states: Iterable[DeploymentState]) -> None:
         """Update the number of deployments in each phase."""
         tally = Tally(state.phase or state.status.shown_phase for state in states)
-        for phase in (*(phase.value for phase in Phase), "Paused", DEGRADED):
+        for phase in (
+            *(phase.value for phase in Phase),
+            "Paused",
+            DEGRADED,
+            RECOMMENDED,
+            NOT_RECOMMENDED,
+        ):
             self.deployments.labels(phase=phase).set(tally[phase])

@@ -9,7 +9,7 @@ from typing import Any
 from sluice_base.times import format_micro_timestamp
 from sluice_core.api.rolloutrun import MAX_ROWS
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.phase import Outcome, Phase
+from sluice_core.phase import LOG_WORDS, Outcome, Phase
 from sluice_core.text import format_message
 from sluice_core.types import Event, GateQuery, Observation
 from sluice_kube.interface import Plain
@@ -167,7 +167,8 @@ def _name_event_model(event: Event, result: ReconcileResult) -> Event:
         text = f"{result.models[judged.name]}: {text}"
     if isinstance(message, Message):
         text = Message(message.code, text, **message.params)
-    return replace(event, message=text)
+    reason = LOG_WORDS.get(event.reason) if result.spec.is_external else None
+    return replace(event, reason=reason or event.reason, message=text)
 
 
 def journal_entry(state: DeploymentState, result: ReconcileResult) -> PendingWrites:
@@ -210,8 +211,8 @@ def decision_to_dict(result: ReconcileResult) -> Plain:
         "message": format_message(message),
         "phase": after.shown_phase,
         "step": after.step,
-        "weight": after.weight,
-        "mirror": after.mirror,
+        "weight": 0 if after.is_external else after.weight,
+        "mirror": 0 if after.is_external else after.mirror,
     }
     if code := get_code(message):
         entry["code"] = code

@@ -6,11 +6,12 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
+from sluice_core.api.defaults import LOG_WEIGHT
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
 from sluice_core.api.server import Server
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
 from sluice_core.tally import ModelObjective, Tally
 from sluice_core.types import ActionVerb, Revision
 from sluice_kube.errors import SluiceError
@@ -42,6 +43,12 @@ from sluice_operator.rollout.users import reset_step_safety
 _GATES: TypeAdapter[dict[str, GateState]] = TypeAdapter(dict[str, GateState])
 _FOLLOW_UPS: TypeAdapter[tuple[FollowUp | None, ...]] = TypeAdapter(tuple[FollowUp | None, ...])
 _OBJECTIVE: TypeAdapter[ModelObjective | None] = TypeAdapter(ModelObjective | None)
+_LOG_TRAFFIC = {
+    Phase.SHADOWING: (0, 100),
+    Phase.PROGRESSING: (LOG_WEIGHT, 0),
+    Phase.PROMOTING: (100, 0),
+}
+"""The weight and mirror that the rules assume in log-only mode, whose status shows no traffic."""
 
 
 class StatusFormatError(SluiceError):
@@ -168,6 +175,9 @@ def parse_status(body: Object) -> Status:
     plain = body.get("status") or {}
     try:
         status = _build_status(name_of(body), plain) if plain else Status(deployment=name_of(body))
+        if status.is_external:
+            weight, mirror = _LOG_TRAFFIC.get(status.phase, (0, 0))
+            status = replace(status, weight=weight, mirror=mirror)
         return replace(status, last_action="") if _is_restored(status, body) else status
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise StatusFormatError(
@@ -241,7 +251,9 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
 
 def _parse_phase(shown: str) -> Phase:
     """Parse a displayed phase. `Degraded` maps to `Healthy`, because each pass derives it."""
-    return Phase.HEALTHY if shown == DEGRADED else Phase(shown)
+    if shown == NOT_RECOMMENDED:
+        return Phase.ROLLED_BACK
+    return Phase.HEALTHY if shown in {DEGRADED, RECOMMENDED} else Phase(shown)
 
 
 def _parse_revision(plain: Mapping[str, Any] | None) -> Revision | None:

@@ -19,6 +19,7 @@ from sluice_core.types import Observation, Revision, ServingStatus, Verdict
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
+from sluice_operator.controller import log_status
 from sluice_operator.controller.clearance_status import format_waiting_change
 from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
@@ -80,6 +81,8 @@ class StatusView:
                 for one in conditions
             )
         conditions += build_attempt_conditions(self.spec, self.status, self.seen.comparison)
+        if self.spec.is_external:
+            conditions = log_status.show_conditions(conditions, self.status, self.seen.serving)
         replaced = {one.type for one in self.external.conditions} & {USERS_COUNTED}
         conditions = tuple(one for one in conditions if one.type not in replaced)
         conditions += self.external.conditions
@@ -183,6 +186,8 @@ class StatusView:
                 self._keep_checks(body), seen.now, body, generation
             ),
         }
+        if spec.is_external:
+            shown |= log_status.show_fields(shown, status, seen.serving)
         return _without_none(shown)
 
     def _show_backtest(self, body: Object) -> Plain | None:
@@ -233,6 +238,10 @@ def format_earlier_rejection(spec: Spec, status: Status) -> str:
     wanted = build_revision(status.deployment, spec)
     if wanted in {status.stable, status.candidate} or wanted.name not in status.rejected:
         return ""
+    if spec.is_external:
+        retry = f"run `sluice rollout retry {status.deployment}` to evaluate it again"
+        is_declared = spec.model.first.uri == wanted.uri and spec.model.baseline
+        return "" if is_declared else f"version {spec.model.version} is not recommended; {retry}"
     past = next((one for one in reversed(status.history) if one.revision == wanted), None)
     when = f"in attempt {past.number} of this deployment" if past else "earlier"
     if past and past.outcome is Outcome.PROMOTED:
@@ -246,7 +255,7 @@ def format_earlier_rejection(spec: Spec, status: Status) -> str:
 def observed_weight(status: Status, seen: Observation) -> int | None:
     """Return the percentage of traffic routed to the candidate, or None if it is unknown."""
     routes = seen.serving.routes
-    if routes is None:
+    if routes is None or status.is_external:
         return None
     judged = status.candidate
     return routes.weights.get(judged.name, 0) if judged else 0
@@ -266,6 +275,8 @@ def _optional(moment: datetime | None) -> str | None:
 
 def phase_shown(status: Status, serving: ServingStatus) -> str:
     """Return the displayed phase. A deployment that does not respond is never `Healthy`."""
+    if status.is_external:
+        return log_status.show_phase(status, serving)
     is_down = _is_silent(status, serving) or bool(serving.outages)
     degraded = status.phase is Phase.HEALTHY and is_down
     return DEGRADED if degraded else status.shown_phase

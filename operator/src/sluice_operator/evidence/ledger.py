@@ -631,6 +631,12 @@ class LedgerEvidence:
             return f"ledger: {call}({stable}, {candidate})" if call else ""
         return f"ledger: {call}({stable}), {call}({candidate})" if call else ""
 
+    def connect(self) -> Ledger:
+        """Return the open ledger. Call `close` after it raises an error."""
+        if self._ledger is None:
+            self._ledger = self._open_ledger()
+        return self._ledger
+
     def read_document(self, key: DocumentKey) -> str:
         """Return a document's body, or "" if it is missing. The gates report an outage."""
         with suppress(LedgerError, OSError):
@@ -661,9 +667,9 @@ class LedgerEvidence:
         self._tagged.pop(name, None)
         with suppress(LedgerError, OSError):
             for stable, candidate in self._policies.get(name, ()):
-                if self._ledger is None:
-                    self._ledger = self._open_ledger()
-                request_segments(self._ledger, name, stable=stable, candidate=candidate, columns=())
+                request_segments(
+                    self.connect(), name, stable=stable, candidate=candidate, columns=()
+                )
             self._policies.pop(name, None)
 
     def close(self) -> None:

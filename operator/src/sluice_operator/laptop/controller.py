@@ -6,8 +6,9 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from sluice_core.errors import SpecError
 from sluice_core.governance.inputs import LedgerState
@@ -28,6 +29,7 @@ from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
+from sluice_operator.controller.log_engine import LogEngines
 from sluice_operator.controller.metrics import Deployments
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates
 from sluice_operator.controller.notifier import Notifier
@@ -38,6 +40,7 @@ from sluice_operator.controller.recording import LOCAL_REFRESH_SECONDS, Recordin
 from sluice_operator.controller.stage_signer import SWEEP_SECONDS, StageSigner
 from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key, WorkQueue
+from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
 from sluice_operator.laptop.gateway_sync import GatewaySync
@@ -127,11 +130,15 @@ class Controller:
         self._streams = (
             StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
         )
+        logs = LogEngines()
+        self._logs = LedgerEvidence(partial(open_ledger, NAMESPACE)) if open_ledger else None
         dependencies = Dependencies(
             cluster=home.objects,
             store=store,
             pending_actions=pending_actions,
-            clients=lambda *_: clients,
+            clients=lambda body, spec: (
+                logs.open(body, spec, self._logs, clients.clock) if spec.is_external else clients
+            ),
             clock=clients.clock,
             last_heartbeat=self._last_heartbeat(),
             registry=self.registry,
@@ -169,6 +176,7 @@ class Controller:
             self._notifier.run(),
             self.audit.run(),
             self.recording.run(),
+            closing(self._logs) if self._logs else nullcontext(),
         ):
             while not stop.is_set():
                 version = self._read_version()

@@ -168,7 +168,7 @@ def build_routes(
         build_direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
         build_direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
     )
-    labels = [_label_route(path) for path in ("/v1/labels", "/v1/events")] if has_labels else []
+    labels = [_label_route(f"/v1/{one}") for one in ("labels", "events", "logs") if has_labels]
     labels += [_VERDICT_ROUTE] if has_labels else []
     rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
     host = {"name": ROUTE_TABLE, "domains": ["*"], "routes": rules}

@@ -26,6 +26,8 @@ class EventType(StrEnum):
     PROMOTED = "promoted"
     ROLLED_BACK = "rolled_back"
     FAILED = "failed"
+    RECOMMENDED = "recommended"
+    NOT_RECOMMENDED = "not_recommended"
 
 
 TEST = "test"
@@ -42,6 +44,10 @@ _TYPES: Mapping[str, EventType] = {
     **dict.fromkeys(_REMOVALS, EventType.ROLLED_BACK),
 }
 """The type for each event reason. A removal is reported once the router confirms it."""
+_LOG_TYPES = {
+    EventType.PROMOTED: EventType.RECOMMENDED,
+    EventType.ROLLED_BACK: EventType.NOT_RECOMMENDED,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +76,7 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
         kind, reason, message = described
         is_undo = before.going_back if kind is EventType.PROMOTED else after.going_back
         baseline = before.stable if kind is EventType.PROMOTED else baseline
+        kind = _LOG_TYPES.get(kind, kind) if revision.is_external else kind
         yield NotificationStatus(
             id=create_id(),
             type=kind,
@@ -96,7 +103,7 @@ def _find_replaced(status: Status) -> Revision | None:
 
 
 def _find_peak_weight(event: Event, after: Status) -> int:
-    if event.reason == OVERTURNED:
+    if event.reason == OVERTURNED and not after.is_external:
         return ALL_TRAFFIC
     has_not_started = event.reason == WAITING and after.candidate is None
     return 0 if has_not_started else after.peak_weight
@@ -112,7 +119,7 @@ def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, 
     if event.reason in {"PreviewOpened", "PreviewUnavailable"}:
         return EventType.WAITING, "Preview", event.message
     kind = _TYPES.get(event.reason)
-    if kind is None:
+    if kind is None or (spec.is_external and event.reason in {"Initializing", "Adopted"}):
         return None
     if kind is EventType.WAITING and after.pause is not None:
         return kind, after.pause.reason.value, event.message

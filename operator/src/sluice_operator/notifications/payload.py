@@ -26,6 +26,8 @@ _HEADLINES: Mapping[str, str] = {
     EventType.PROMOTED: "model promoted",
     EventType.ROLLED_BACK: "model rolled back",
     EventType.FAILED: "first model failed to start",
+    EventType.RECOMMENDED: "version recommended",
+    EventType.NOT_RECOMMENDED: "version not recommended",
     TEST: "test notification",
 }
 

@@ -26,6 +26,7 @@ from sluice_operator.rollout.rules.compatibility import (
 )
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
 from sluice_operator.rollout.rules.interruption import wait_out_shared_outage
+from sluice_operator.rollout.rules.log_only import follow_declared_baseline, word_as_recommendation
 from sluice_operator.rollout.rules.preview import (
     end_stale_preview,
     roll_back_if_tester_rejects,
@@ -61,6 +62,7 @@ RULES: tuple[Rule, ...] = (
     reject_incomparable_server,
     require_clearance,
     apply_user_action,
+    follow_declared_baseline,
     supersede_candidate,
     roll_back_if_tester_rejects,
     deploy_first_model,
@@ -113,10 +115,12 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     updated = update_status(spec, status, seen)
     result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)
+    result = replace(result, events=(*updated.events, *result.events))
+    result = word_as_recommendation(status, result) if spec.is_external else result
     after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
     return Decision(
         status=_set_epoch(status, set_standby(spec, status, after, seen.barred)),
-        events=(*updated.events, *result.events),
+        events=result.events,
         requeue_after=_find_requeue_delay(status, result.status),
     )
 
@@ -150,4 +154,4 @@ def _find_requeue_delay(before: Status, after: Status) -> timedelta | None:
 def _progress(status: Status) -> tuple[object, ...]:
     pause = status.pause and (status.pause.reason, status.pause.since)
     preview = status.preview and status.preview.stage
-    return (status.phase, status.step, pause, preview, status.last_action)
+    return (status.phase, status.step, pause, preview, status.last_action, status.stable)

@@ -23,7 +23,7 @@ def compute_losses(status: Status, outcome: Outcome) -> Losses:
     """Return the losses of the model that is stable after the attempt. A gain pays them off."""
     if outcome is not Outcome.PROMOTED:
         return _get_recorded_losses(status)
-    if status.going_back:
+    if status.going_back or status.stable is None:
         return next((one.losses for one in status.history if one.revision == status.candidate), ())
     losses = dict(_get_stable_losses(status))
     for name, state in status.gates.items():

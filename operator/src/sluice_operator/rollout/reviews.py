@@ -43,7 +43,7 @@ def build_review_queries(spec: Spec, status: Status) -> Mapping[str, ReviewQuery
 def find_requesting_gate(spec: Spec, status: Status) -> str:
     """Return the first gate that holds the rollout and needs labels, or ""."""
     awaited = find_awaited_gates(spec, status)
-    if not status.on_trial or not status.gates.keys() >= set(awaited):
+    if spec.is_external or not status.on_trial or not status.gates.keys() >= set(awaited):
         return ""
     if not any(state.evidence.review.needed for state in status.gates.values()):
         return ""

@@ -396,6 +396,11 @@ class Status:
         return away and self.on_trial and self.weight > 0
 
     @property
+    def is_external(self) -> bool:
+        """Whether the deployment is in log-only mode."""
+        return any(one and one.is_external for one in (self.stable, self.candidate))
+
+    @property
     def on_trial(self) -> bool:
         """Whether a candidate is being rolled out."""
         return self.phase in TRIAL_PHASES

@@ -9,6 +9,7 @@ from sluice_core.text import to_one_line
 from sluice_core.types import REGISTRY_PREFIX
 
 MAX_LENGTH = 64
+EXTERNAL_PREFIX = f"{SERVER_PREFIX}external#"
 _GENERIC_FOLDERS = frozenset({"artifacts", "model", "package"})
 """Folder names that many packages share, and so do not identify one."""
 _LONG_ID = re.compile(r"(?<![0-9a-f])([0-9a-f]{8})[0-9a-f]{24,}")
@@ -17,6 +18,8 @@ _LONG_ID = re.compile(r"(?<![0-9a-f])([0-9a-f]{8})[0-9a-f]{24,}")
 def format_model(uri: str) -> str:
     """Return `NAME/VERSION` for a registry URI, and the identifying end of any other URI."""
     uri = to_one_line(hide_passwords(uri))
+    if uri.startswith(EXTERNAL_PREFIX):
+        return f"version {uri.removeprefix(EXTERNAL_PREFIX)}"
     if is_server_uri(uri):
         return _shorten(uri.removeprefix(SERVER_PREFIX))
     if uri.startswith(REGISTRY_PREFIX):

@@ -43,3 +43,16 @@ RECOMMENDED = "Recommended"
 """Log-only mode: shown instead of `Healthy` until logs show that the new version serves alone."""
 NOT_RECOMMENDED = "NotRecommended"
 """Log-only mode: shown instead of `RolledBack`."""
+LOG_WORDS = {
+    "Adopted": "BaselineRecorded",
+    Phase.PROMOTING: "Concluding",
+    Phase.ROLLING_BACK: "Concluding",
+    Outcome.PROMOTED: RECOMMENDED,
+    Outcome.ROLLED_BACK: NOT_RECOMMENDED,
+}
+"""How log-only mode shows the reasons and outcomes that records store."""
+
+
+def show_log_outcome(outcome: str, code: str) -> str:
+    """Return the outcome of an attempt in log-only mode, given the code of its cause."""
+    return LOG_WORDS.get("Adopted" if code == "FirstModel" else outcome, outcome)

@@ -26,6 +26,7 @@ from sluice_ledger.validation import (
 
 PREDICTIONS = "/v1/predictions"
 LABELS = "/v1/labels"
+LOGS = "/v1/logs"
 EVENTS = "/v1/events"
 TARGETS = "/v1/targets"
 ARRIVAL = "/v1/arrival"

@@ -16,7 +16,7 @@ from typing import Annotated, Any, ClassVar, Final, Generic, TypeVar, get_args
 from pydantic import AfterValidator, Field
 from typing_extensions import override
 
-from sluice_ledger import sums
+from sluice_ledger import logs, sums
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage
@@ -526,3 +526,63 @@ class RequestQuery(Query[RequestParts], name="request"):
                 for key in sorted(counts)
             )
         )
+
+
+@dataclass(frozen=True, kw_only=True)
+class LogCountsQuery(OfPairs[logs.LogCounts], name="log-counts"):
+    """Count both revisions' logged predictions, failures and pairs after the cursor."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> logs.LogCounts:
+        values = self._build_values()
+
+        def count(revision: str) -> int:
+            return sum(snapshot.count_classes(values | {"revision": revision}).values())
+
+        return logs.LogCounts(
+            stable=count(self.stable),
+            candidate=count(self.candidate),
+            stable_failed=count(self.stable + logs.FAILED),
+            candidate_failed=count(self.candidate + logs.FAILED),
+            pairs=int(sum(snapshot.select(sums.AGREEMENT, values)[0])),
+            cursor=snapshot.last,
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class LogStartQuery(OfPairs[logs.LogStart], name="log-start"):
+    """Find when stable logged the first requests that the candidate logged after the cursor."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> logs.LogStart:
+        return logs.read_start(snapshot, self.to_dict())
+
+
+@dataclass(frozen=True, kw_only=True)
+class SteadySplitQuery(OfCohort[logs.LogStart], name="steady-split"):
+    """Find the tick after which the revision's share of the mature rows shows no change."""
+
+    stable: Name
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> logs.LogStart:
+        ticks = snapshot.select(logs.SERVED_BY_TICK, self._build_values(snapshot))
+        return logs.LogStart(cursor=logs.find_last_change(ticks) or self.cursor)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServedAgesQuery(Query[logs.ServedAges], name="served-ages"):
+    """Find how long ago each revision last served a row."""
+
+    needs_current_tick: ClassVar[bool] = True
+
+    revisions: Annotated[tuple[str, ...], Field(max_length=64)] = ()
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> logs.ServedAges:
+        seconds = {}
+        for revision in self.revisions:
+            values = {"deployment": self.deployment, "revision": revision}
+            if (tick := snapshot.select(logs.LAST_SERVED, values)[0][0]) is not None:
+                seconds[revision] = (snapshot.tick - tick) * TICK_SECONDS
+        return logs.ServedAges(seconds=seconds)

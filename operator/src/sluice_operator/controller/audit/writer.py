@@ -410,7 +410,7 @@ def _list_changes(
         ended, seen.history = [a for a in status.history if a not in seen.history], status.history
         yield from (events.build_verdict_event(body, one, state.registry) for one in ended)
     earlier, seen.traffic = seen.traffic, events.identify_traffic(status)
-    if earlier != seen.traffic and (status.epoch or status.stable):
+    if earlier != seen.traffic and (status.epoch or status.stable) and not status.is_external:
         since = events.estimate_traffic_time(body, status, now) if earlier is None else now
         event = events.build_traffic_event(seen.uid, status, state.registry, since)
         yield replace(event, data={**event.data, "created": events.find_creation_time(body, now)})

@@ -69,7 +69,10 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
         return None
     wanted = build_revision(status.deployment, spec)
     if status.candidate != wanted:
-        first = replace(enter_phase(status, Phase.PENDING, seen.now), candidate=wanted, attempt=1)
+        number = status.attempt if status.history else 1  # log-only mode can start again
+        first = replace(
+            enter_phase(status, Phase.PENDING, seen.now), candidate=wanted, attempt=number
+        )
         return with_event(
             enter_phase(first, Phase.INITIALIZING, seen.now),
             seen.now,

@@ -62,10 +62,11 @@ MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=16
 """One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
 pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
 """
+LOG_WEIGHT = 1
 LOG_STEPS: Mapping[StrategyType, Step] = MappingProxyType(
     {
         StrategyType.SHADOW: Step(name="logs", mirror=MirrorStep(percent=100)),
-        StrategyType.CANARY: Step(name="logs", set_weight=1),
+        StrategyType.CANARY: Step(name="logs", set_weight=LOG_WEIGHT),
     }
 )
 """The first step in log-only mode. It only selects paired or split evidence."""
@@ -110,7 +111,10 @@ def _apply_log_defaults(spec: Spec) -> Spec:
         steps = (first, *steps)
     strategy = spec.strategy.model_copy(update={"steps": steps})
     rollback = Rollback(bake=timedelta(0))
-    return spec.model_copy(update={"strategy": strategy, "gates": gates, "rollback": rollback})
+    model = spec.model if first else spec.model.model_copy(update={"baseline": None})
+    return spec.model_copy(
+        update={"model": model, "strategy": strategy, "gates": gates, "rollback": rollback}
+    )
 
 
 def build_log_quality_gates(spec: Spec) -> Iterator[Gate]:

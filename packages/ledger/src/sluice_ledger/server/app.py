@@ -15,6 +15,7 @@ from starlette.exceptions import HTTPException
 from typing_extensions import override
 
 from sluice_ledger import api_types
+from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import Target
 from sluice_ledger.server.audit_routes import add_audit_routes
@@ -33,10 +34,11 @@ from sluice_ledger.server.handling import (
     require_scope,
 )
 from sluice_ledger.server.input_routes import add_input_routes
+from sluice_ledger.server.logs import LogIn, store_logs
 from sluice_ledger.server.metrics import TEXT, Metrics
-from sluice_ledger.server.monitoring_routes import add_monitoring_routes
+from sluice_ledger.server.monitoring_routes import Named, add_monitoring_routes
 from sluice_ledger.server.query_routes import add_query_routes
-from sluice_ledger.server.request_body import RECORD_TYPES, RecordType, parse_body
+from sluice_ledger.server.request_body import RECORD_TYPES, Batch, RecordType, parse_body
 
 logger = logging.getLogger(__name__)
 
@@ -83,6 +85,7 @@ def make_app(service: Service) -> FastAPI:
     add_input_routes(app, service)
     add_audit_routes(app, service)
     _add_targets(app, service)
+    _add_logs(app, service)
     add_erasure_routes(app, service)
     _add_health(app, service)
     _add_error_handlers(app)
@@ -133,6 +136,31 @@ def _add_targets(app: FastAPI, service: Service) -> None:
                 lambda: service.connection.ledger(namespace).declare_targets(targets)
             )
         return Response(status_code=204)
+
+
+def _add_logs(app: FastAPI, service: Service) -> None:
+    @app.post(
+        api_types.LOGS,
+        dependencies=[Depends(require_scope(service, Scope.LOG))],
+        response_model=api_types.TakenOut,
+        openapi_extra=describe_body(Batch[LogIn]),
+    )
+    async def log(
+        request: Request, deployment: Named, version: Named, namespace: Namespace = ""
+    ) -> JSONResponse:
+        def commit(batch: RecordBatch) -> BatchResult:
+            return service.committer.submit(replace(batch, namespace=namespace)).result()
+
+        async with read_body(request, service) as body:
+            found = await asyncio.to_thread(
+                lambda: store_logs(
+                    service.connection.ledger(namespace), commit, deployment, version, body
+                )
+            )
+        counts = found | {"refused": found.get("refused_in_all", len(found["refused"]))}
+        for fate in ("new", "known", "contradicting", "erased", "refused"):
+            service.metrics.records.labels("prediction", fate).inc(counts[fate])
+        return JSONResponse(found, status_code=422 if found["refused"] else 200)
 
 
 def _add_health(app: FastAPI, service: Service) -> None:

@@ -27,6 +27,8 @@ class Scope(StrEnum):
     """Submit predictions, summaries, references, review and served rows. Used by model servers."""
     LABEL = "label"
     """Submit labels and KPI events. Used by sources of ground truth."""
+    LOG = "log"
+    """Submit the predictions of deployments in log-only mode. Used by applications."""
     READ = "read"
     """Query counts and the pair log, and choose the columns of segments. Used by the operator."""
     ERASE = "erase"

@@ -21,6 +21,7 @@ from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.group_commit import GroupCommitter
+from sluice_ledger.server.logs import LogIn
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.request_body import (
     BODY_SECONDS,
@@ -43,6 +44,7 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     api_types.ErasureIn,
     api_types.ErasureListIn,
     api_types.ActivityIn,
+    Batch[LogIn],
     Batch[SummaryFields],
     Batch[ReviewFields],
     Batch[ServedFields],

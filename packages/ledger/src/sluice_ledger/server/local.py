@@ -1,4 +1,4 @@
-"""The service's endpoints for labels and events, on any ledger and without the `server` extra."""
+"""The service's endpoints for labels, events and logs, without the `server` extra."""
 
 import json
 import logging
@@ -15,10 +15,12 @@ from urllib.parse import parse_qs
 
 from typing_extensions import override
 
-from sluice_ledger.api_types import ANSWERED_ONLY, EVENTS, LABELS
+from sluice_ledger.api_types import ANSWERED_ONLY, EVENTS, LABELS, LOGS
+from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.errors import StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
+from sluice_ledger.server.logs import store_logs
 from sluice_ledger.server.request_body import (
     BODY_BYTES,
     BODY_SECONDS,
@@ -89,10 +91,9 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _store_records(self) -> dict[str, Any]:
         path, _, query = self.path.partition("?")
-        if self.command != "POST" or path not in _RECORD_TYPES:
-            status = (
-                HTTPStatus.METHOD_NOT_ALLOWED if path in _RECORD_TYPES else HTTPStatus.NOT_FOUND
-            )
+        is_known = path in _RECORD_TYPES or path == LOGS
+        if self.command != "POST" or not is_known:
+            status = HTTPStatus.METHOD_NOT_ALLOWED if is_known else HTTPStatus.NOT_FOUND
             raise HttpError(
                 status,
                 f"{self.command} {path}: {status.phrase}; use POST {LABELS} or POST {EVENTS}",
@@ -100,6 +101,13 @@ class _Handler(BaseHTTPRequestHandler):
             )
         self.server.authorize(self.headers)
         body = self.rfile.read(check_length(self.headers.get("content-length", ""), BODY_BYTES))
+        if path == LOGS:
+            ledger = self.server.ledger
+            assert isinstance(ledger, DatabaseLedger)
+            name, version = (
+                parse_qs(query).get(one, [""])[-1] for one in ("deployment", "version")
+            )
+            return store_logs(ledger, lambda batch: ledger.append([batch])[0], name, version, body)
         parsed = parse_body(_RECORD_TYPES[path], self.headers.get("content-type", ""), body)
         if path == EVENTS:
             result = self.server.ledger.take_events(parsed.batch.events)

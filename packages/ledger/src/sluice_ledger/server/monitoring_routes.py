@@ -51,6 +51,7 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("GET", DocumentKind.ANCHOR_PROBLEM): (Scope.READ, Scope.MONITOR),
     ("PUT", DocumentKind.CHALLENGERS): (Scope.WRITE,),
     ("GET", DocumentKind.CHALLENGERS): (Scope.WRITE, Scope.MONITOR),
+    **{(verb, DocumentKind.LOG_POLICY): (Scope.OPERATE,) for verb in ("GET", "PUT", "DELETE")},
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
     ("PUT", DocumentKind.BACKTEST): (Scope.RECORD, Scope.MONITOR),
     ("GET", DocumentKind.BACKTEST): (Scope.READ, Scope.RECORD, Scope.MONITOR, Scope.AUDIT),

@@ -125,7 +125,8 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
     for one in (*wanted.deployments, *_affected_deployments(home, wanted)):
         try:
             home.in_force(one.spec, wanted.gates)
-            if one in wanted.deployments:
+            _check_mode(home, one)
+            if one in wanted.deployments and not one.spec.is_external:
                 _check_access(home, one.spec.access)
             if one in wanted.deployments and (server := one.spec.model.server):
                 check_server(server, home.root)
@@ -151,6 +152,18 @@ def _apply_governance(home: Home, wanted: Documents) -> Iterator[str]:
         yield f"{one.kind.lower()}/{one.metadata.name}"
     if policies := [p.metadata.name for p in wanted.governance if isinstance(p, GovernancePolicy)]:
         warn_about_policies(home.objects, NAMESPACE, policies)
+
+
+def _check_mode(home: Home, wanted: ModelDeployment) -> None:
+    was_external = wanted.spec.is_external
+    with suppress(CodedError):  # the deployment is new, or this repairs its file
+        was_external = home.wanted(wanted.metadata.name).spec.is_external
+    if was_external != wanted.spec.is_external:
+        raise SpecError(
+            "spec.backend.type cannot change to or from External",
+            hint="use another name, or delete the deployment first",
+            code="RuleViolation",
+        )
 
 
 def _check_access(home: Home, access: Access | None) -> None:
