@@ -16,16 +16,19 @@ from support.admission.objects import (
     ERRORS,
     FAST,
     FIGURE,
+    IMAGE,
     LABELS,
     MISSED_PAIRS,
     OWN,
     PAIRS,
     RIGHT,
     SALES,
+    SAMPLE,
     SHIFT,
     SLO,
     Document,
     deployment,
+    server,
 )
 from support.admission.schema_mutation import Mutation, fields, mutations, places, put, shape
 from support.kube.control_plane import ControlPlane
@@ -192,7 +195,40 @@ SCALED = deployment(
         "maxLag": "30s",
     },
 )
-GOOD = {"canary": CANARY, "trial": TRIAL, "watched": WATCHED, "guarded": GUARDED, "scaled": SCALED}
+RELAYED = server(
+    SAMPLE
+    | {
+        "allowMirroring": True,
+        "request": {
+            "path": "/predict",
+            "serverPath": "/v2/predict",
+            "otherPaths": ["/feedback"],
+            "example": "{}",
+            "timeoutSeconds": 30,
+            "rows": "rows",
+        },
+        "response": {"score": "p", "classes": ["a", "b"], "positive": "a", "threshold": "0.2"},
+        "objective": {"goal": "detect", "errorCap": "9"},
+    }
+)
+CONTAINED = server(
+    IMAGE
+    | {
+        "command": ["serve"],
+        "args": ["-v"],
+        "env": [{"name": "A", "value": "1"}],
+        "response": {"prediction": "p", "confidence": "c", "classes": ["a", "b"]},
+    }
+)
+GOOD = {
+    "relayed": RELAYED,
+    "contained": CONTAINED,
+    "canary": CANARY,
+    "trial": TRIAL,
+    "watched": WATCHED,
+    "guarded": GUARDED,
+    "scaled": SCALED,
+}
 AT_GATEWAY = {"access", "fallback", "outputs"}
 ONLY_SCALED = {"jwks", "classes", "minConfidence", "autoscaling", "stream"}
 AFTER_LAUNCH = {"monitor", "retraining", "setChampion"}
@@ -203,6 +239,12 @@ WRONG = [
     *(m for m in mutations(SCHEMA, WATCHED, ("spec",)) if AFTER_LAUNCH.intersection(m.path)),
     *(m for m in mutations(SCHEMA, GUARDED, ("spec",)) if AT_GATEWAY.intersection(m.path)),
     *(m for m in mutations(SCHEMA, SCALED, ("spec",)) if ONLY_SCALED.intersection(m.path)),
+    *(m for m in mutations(SCHEMA, RELAYED, ("spec",)) if "model" in m.path[:-1]),
+    *(
+        m
+        for m in mutations(SCHEMA, CONTAINED, ("spec",))
+        if {"image", "port", "command", "args", "env"}.intersection(m.path)
+    ),
 ]
 
 

@@ -18,7 +18,7 @@ from sluice_operator.rollout import decide, reconcile
 from sluice_operator.simulation.behaviour import Behaviour
 from support.admission.objects import template
 from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
-from support.operator.spec_edits import EDITS, STREAM, edit, read_outputs, read_shared
+from support.operator.spec_edits import EDITS, SERVER, STREAM, edit, read_outputs, read_shared
 from support.operator.world import KEY, NAMESPACE
 from support.rollout.clearance import GOVERNANCE, ONLY_APPROVALS, OWNER, TESTER, VALIDATOR
 
@@ -75,7 +75,7 @@ class Author:
     def edit(self) -> None:
         """Change several fields of the current spec, as far as admission accepts them."""
         for path in self.random.sample(
-            sorted(EDITS.keys() - {"model.uri", "model.requirements"}), 12
+            sorted(EDITS.keys() - {f"model.{one}" for one in ("uri", "requirements", *SERVER)}), 12
         ):
             spec = edit(self.world.body["spec"], path)
             if "retraining" not in spec and not validate_spec(Spec.model_validate(spec)):

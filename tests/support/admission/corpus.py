@@ -12,6 +12,7 @@ from support.admission.objects import (
     EXPERIMENT,
     FAST,
     FIGURE,
+    IMAGE,
     LABELS,
     MIRROR,
     MISSED,
@@ -21,6 +22,7 @@ from support.admission.objects import (
     PUBLIC_KEY,
     RIGHT,
     SALES,
+    SAMPLE,
     SHIFT,
     SLO,
     SPLIT,
@@ -34,6 +36,7 @@ from support.admission.objects import (
     named,
     policy,
     run,
+    server,
     steps,
     training_run,
     trial,
@@ -92,6 +95,20 @@ def _stream(backend: str = "SeldonV2", **stream: str) -> Document:
     )
 
 
+def _scores(*classes: str, **response: str) -> Document:
+    return {"response": {"score": "p", "classes": list(classes), **response}}
+
+
+def _goal(goal: str, **more: str) -> Document:
+    return server({"objective": {"goal": goal, **more}})
+
+
+_SHADOW, _BRIER = {"type": "Shadow"}, {"name": "brier", "metric": "BrierScore"}
+_BACKTESTED = {"type": "Shadow", "steps": [{"backtest": {}}, MIRROR, CHECK]}
+_COPIES, _ZEROS = {"allowMirroring": True}, {"digest": f"sha256:{'0' * 64}"}
+_LABEL_TOPIC = {"brokers": "kafka://a.invalid:9092", "labels": "labels", "rejected": "bad"}
+
+
 def _key(**key: str) -> Document:
     return policy(keys=[{"name": "ci", "use": "Package", "publicKey": PUBLIC_KEY, **key}])
 
@@ -130,6 +147,61 @@ _DIFFERENT = tuple(
 )
 CASES: tuple[Case, ...] = (
     _pair("name-is-short", named("a" * 45), named("a" * 46)),
+    _pair("model-is-a-package-or-a-server", server(), server({"uri": "models:/churn/3"})),
+    _pair("server-has-one-address", server(IMAGE), server(IMAGE | {"port": None})),
+    _pair("server-digest-is-verifiable", server(IMAGE | _ZEROS), server(_ZEROS)),
+    _pair("only-an-image-has-a-command", server(IMAGE | {"args": ["a"]}), server({"args": ["a"]})),
+    _pair("image-gets-no-secret", server({"secretName": "a"}), server(IMAGE | {"secretName": "a"})),
+    _pair(
+        "paths-are-normalized",
+        server({"request": {"path": "/.a/"}}),
+        server({"request": {"path": "/a/.."}}),
+    ),
+    _pair("responses-stay-unchanged", server(fallback={}), server(outputs={})),
+    _pair(
+        "threshold-is-below-the-timeout",
+        server({"request": {"timeoutSeconds": 2}}, gates=[FAST | {"threshold": "1s"}]),
+        server({"request": {"timeoutSeconds": 1}}, gates=[FAST | {"threshold": "1s"}]),
+    ),
+    _pair("goal-fits-the-classes", _goal("amount"), _goal("detect")),
+    _pair("error-cap-is-positive", _goal("amount", errorCap="9"), _goal("amount", errorCap="0")),
+    _pair("classifier-lists-its-classes", server(_scores("a", "b")), server(_scores("a"))),
+    _pair(
+        "positive-is-one-of-two-classes",
+        server(_scores("a", "b", positive="a")),
+        server(_scores("a", "b", positive="c")),
+    ),
+    _pair(
+        "threshold-replaces-the-prediction",
+        server(_scores("a", "b", threshold="0.2")),
+        server(_scores("a", "b", threshold="0.2", prediction="q")),
+    ),
+    _pair("response-has-a-prediction", server(), server({"response": {}})),
+    _pair("sample-has-a-scheme", server(SAMPLE), server(SAMPLE | {"sample": "sample.csv"})),
+    _pair("sample-needs-rows", server(SAMPLE), server(SAMPLE | {"request": {}})),
+    _pair("mirroring-is-explicit", server(_COPIES, strategy=_SHADOW), server(strategy=_SHADOW)),
+    _pair("server-needs-the-gateway", server(), server(backend={"type": "SeldonV1"})),
+    _pair(
+        "server-has-no-backtest",
+        deployment(strategy=_BACKTESTED, gates=[ERRORS, PAIRS]),
+        server(_COPIES, strategy=_BACKTESTED, gates=[ERRORS, PAIRS]),
+    ),
+    _pair(
+        "server-scores-no-stream",
+        server(stream=_LABEL_TOPIC),
+        server(stream=_LABEL_TOPIC | {"input": "in", "output": "out"}),
+    ),
+    _pair(
+        "server-has-no-feature-views",
+        server(),
+        server(gates=[{"name": "skew", "metric": "FeatureSkew"}]),
+    ),
+    _pair("inputs-need-a-sample", server(SAMPLE, recording={}), server(recording={})),
+    _pair(
+        "score-gates-need-a-score",
+        server(_COPIES | _scores("a", "b"), strategy=_SHADOW, gates=[_BRIER]),
+        server(_COPIES, strategy=_SHADOW, gates=[_BRIER]),
+    ),
     _pair("name-is-plain", named("churn-eu"), named("churn.eu")),
     Case(
         rule="name-fits-a-service",

@@ -47,6 +47,17 @@ def deployment(**spec: Any) -> Document:
     }
 
 
+IMAGE = {"url": None, "image": f"registry.invalid/churn@sha256:{'0' * 64}", "port": 8000}
+SAMPLE = {"sample": "s3://models/sample", "request": {"rows": "rows"}}
+
+
+def server(model: Document | None = None, **spec: Any) -> Document:
+    """A valid deployment of a URL. None removes a field of the model."""
+    given = {"version": "1", "url": "http://churn.invalid", "response": {"prediction": "p"}}
+    fields = (given | (model or {})).items()
+    return deployment(model={name: one for name, one in fields if one is not None}, **spec)
+
+
 def named(name: str) -> Document:
     """The valid deployment with another name."""
     return deployment() | {"metadata": {"name": name}}

@@ -19,6 +19,19 @@ STREAM = {
     "output": "out",
     "rejected": "bad",
 }
+SERVER = {
+    "version": "own",
+    "url": "http://own.invalid",
+    "image": f"registry.invalid/own@sha256:{'0' * 64}",
+    "port": 8000,
+    "command": ["own"],
+    "args": ["own"],
+    "env": [{"name": "OWN", "value": "own"}],
+    "request": {"rows": "rows"},
+    "response": {"prediction": "p"},
+    "objective": {"goal": "amount"},
+    "sample": "s3://models/sample",
+}
 ALWAYS_ONE = {"classes": ["1"], "action": "Replace"}
 _REQUIRED = {
     "stream": STREAM,
@@ -53,7 +66,9 @@ _BY_SECTION: dict[str, dict[str, Any]] = {
         "replicas": 2,
         "secretName": "own",
         "setChampion": False,
-    },
+        "allowMirroring": True,
+    }
+    | SERVER,
     "governance": {
         "owner": "own",
         "purpose": "own",
@@ -113,6 +128,11 @@ def edit(spec: dict[str, Any], path: str) -> dict[str, Any]:
     spec, (section, _, name) = deepcopy(spec), path.rpartition(".")
     place = spec.setdefault(section, dict(_REQUIRED.get(section, {}))) if section else spec
     place[name] = EDITS[path]
+    if section == "model" and name in SERVER:
+        unused = {"image", "port", "command", "args", "env"} if name == "url" else {"url"}
+        spec["model"] = {key: one for key, one in SERVER.items() if key not in unused}
+        spec["model"]["allowMirroring"] = True
+        spec["stream"] = {key: STREAM[key] for key in ("brokers", "labels", "rejected")}
     if section == "retraining":  # it needs an alias, and only one of its two runners
         spec["model"]["uri"] = "models:/churn@challenger"
         place["triggers"] = ["NewData"]

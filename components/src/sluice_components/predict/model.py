@@ -99,6 +99,12 @@ def open_model(
         PackageError: The package is not the one that was sealed, registered or deployed.
     """
     choice = choice if choice.uri else _ask_cluster(choice)
+    if choice.uri.startswith("server://"):
+        raise UnknownModelError(
+            f"{choice.uri} runs in a server of its own, but this needs a model package",
+            hint=Text("create one with {sluice package}"),
+            code="PackageRequired",
+        )
     uri, source, digest = choice.uri, choice.uri, choice.digest
     advice: AbstractContextManager[None] = nullcontext()
     if uri.startswith(REGISTRY_PREFIX):

@@ -49,6 +49,7 @@ from sluice_operator.controller.reconcile_result import (
 )
 from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.controller.restore import restore_registry, restore_state
+from sluice_operator.controller.server_limits import describe_limits
 from sluice_operator.controller.sign_off import read_sign_off
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
 from sluice_operator.controller.urgent import UrgentPasses
@@ -273,7 +274,7 @@ class Reconciler:
         conditions = resolved.conditions + moving + deps.gateway(body, spec) + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
-        reports += deps.recording.observe(key, spec.recording)
+        reports += deps.recording.observe(key, spec.recording) + describe_limits(spec.model.server)
         state.external = ExternalStatus(
             conditions=conditions + reports,
             governance=governed.status,

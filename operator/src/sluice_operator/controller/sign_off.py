@@ -15,6 +15,9 @@ from sluice_operator.controller.workqueue import Key
 
 _ONE_TESTER = ClassRequirements(approvals={ApprovalRole.TESTER: 1})
 _UNPINNED = SignOff(problem="a sign-off is bound to the package's digest; set spec.model.digest")
+_UNVERIFIABLE = SignOff(
+    problem="a URL has no digest to sign off; end the preview with `sluice rollout promote`"
+)
 
 
 def read_sign_off(
@@ -27,7 +30,8 @@ def read_sign_off(
     if status.was_candidate_stable:
         return None
     if not status.candidate.digest:
-        return _UNPINNED
+        server = status.candidate.server
+        return _UNVERIFIABLE if server and server.url else _UNPINNED
     clearance = state.governed.clearance
     digests = (
         status.candidate.digest,

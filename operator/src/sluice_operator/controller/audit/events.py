@@ -43,6 +43,7 @@ def build_deployment_event(
     """Return the spec in effect with its owner, purpose and class, and the changes that wait."""
     plain, uid = governed.enforce(spec).to_dict(), body["metadata"]["uid"]
     plain["model"]["uri"] = hide_passwords(spec.model.uri)
+    plain["model"].get("request", {}).pop("example", None)  # personal data could never be erased
     data = {"uid": uid, "generation": generation(body), **plain.get("governance", {})}
     held: Plain = {}
     if governed.status and (settings := governed.status.settings):

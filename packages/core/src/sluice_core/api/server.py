@@ -67,6 +67,11 @@ class ServerResponse(ApiModel):
     threshold: Annotated[Decimal, Field(gt=0, lt=1)] | None = None
     """Without `prediction`, the score from which `positive` is predicted. Default: 0.5."""
 
+    @property
+    def has_probabilities(self) -> bool:
+        """Whether an expression selects probabilities."""
+        return bool(self.score or self.confidence)
+
 
 class ServerGoal(StrEnum):
     """The kind of result that users of the model depend on."""

@@ -1,6 +1,7 @@
 """The requirements that do not depend on approvals."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.governance import ClassRequirements, Freeze, StageRequirement
@@ -13,6 +14,10 @@ from sluice_core.text import format_count, format_time
 
 _QUALITY_METRICS = LABEL_METRICS | {Metric.BUSINESS_KPI}
 _ATTEST = "submit its evidence with `sluice stage attest`"
+_NO_PACKAGE = (
+    "only a model package has this evidence; import the model, or remove the requirement from the"
+    " policy's class"
+)
 _MAX_PROBLEMS = 3
 """Refused attestations that one message describes."""
 _DAY = timedelta(days=1)
@@ -21,6 +26,11 @@ _DAY = timedelta(days=1)
 def check_spec(spec: Spec, digest: str, needs: ClassRequirements) -> Iterator[Requirement]:
     """Check that the model is pinned, and that it has an owner and a purpose."""
     unpinned = "the model has no digest; set spec.model.digest"
+    if spec.model.version and not spec.model.image:
+        unpinned = (
+            "a server that Sluice does not run has no verifiable digest; use model.image, import"
+            " the model, or use a namespace without a GovernancePolicy"
+        )
     yield Requirement(name="Digest", met=bool(digest), message=digest or unpinned)
     if needs.owner:
         given = spec.governance
@@ -35,6 +45,13 @@ def check_release(
     spec: Spec, evidence: PackageEvidence, needs: ClassRequirements
 ) -> Iterator[Requirement]:
     """Check what a model needs only to be released: package evidence and a quality gate."""
+    for one in _check_package(evidence, needs):
+        yield replace(one, met=False, message=_NO_PACKAGE) if spec.model.version else one
+    if needs.quality_gate:
+        yield _check_quality_gate(spec)
+
+
+def _check_package(evidence: PackageEvidence, needs: ClassRequirements) -> Iterator[Requirement]:
     refused = "; ".join(evidence.problems[:_MAX_PROBLEMS])
     note = f" (problems with its evidence: {refused})" if refused else ""
     if needs.acceptance:
@@ -51,8 +68,6 @@ def check_release(
         yield Requirement(name="Signature", met=bool(evidence.signed_by), message=message)
     if needs.stage:
         yield _check_stage(needs.stage, evidence, note)
-    if needs.quality_gate:
-        yield _check_quality_gate(spec)
 
 
 def _check_result(name: str, passed: bool | None, note: str) -> Requirement:

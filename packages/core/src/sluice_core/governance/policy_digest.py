@@ -22,6 +22,8 @@ def compute_policy_digest(spec: Spec) -> str:
         "purpose": bound.pop("governance.purpose", ""),
         "riskClass": bound.pop("governance.riskClass", ""),
     }
+    if server := spec.model.server:
+        bound["server"] = server.model_dump(mode="json", exclude_defaults=True)
     sections = hash_json({key: one for key, one in bound.items() if "." not in key})
     return extend_digest(sections, digest_later_fields(plain))
 

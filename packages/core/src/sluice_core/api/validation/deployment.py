@@ -81,6 +81,12 @@ MODEL = (
         cel=f"self.matches('{URI}')",
         message="the URI has no scheme; use a URI such as models:/churn/3 or s3://bucket/path",
     ),
+    Rule(
+        name="sample-has-a-scheme",
+        at="spec.model.sample",
+        cel=f"self.matches('{URI}')",
+        message="the URI has no scheme; use a URI such as s3://bucket/path",
+    ),
 )
 DEADLINES = (
     Rule(

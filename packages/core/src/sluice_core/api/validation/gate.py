@@ -400,7 +400,7 @@ MARGIN = (
     _build_rule(
         "rate-needs-a-margin",
         f"!{_IS_RATE} || (has(self.margin) ? double(self.margin) > 0.0"
-        " : self.metric in ['PredictionShift', 'RejectionRate'])",
+        " : self.metric in ['PredictionShift', 'RejectionRate', 'FeatureSkew'])",
         "margin: missing or 0; set the highest acceptable rate, for example '0.01'",
         _rate_needs_a_margin,
     ),

@@ -19,6 +19,7 @@ from sluice_core.api.validation.governance import GOVERNANCE
 from sluice_core.api.validation.monitor import INCIDENT, MONITOR, check_unique_kpis
 from sluice_core.api.validation.retraining import RETRAINING
 from sluice_core.api.validation.rule import WITH_GATES, Rule
+from sluice_core.api.validation.server import SERVER
 from sluice_core.api.validation.strategy import STEP, STRATEGY
 from sluice_core.api.validation.stream import STREAM
 from sluice_core.errors import Problem
@@ -52,6 +53,7 @@ RULES: tuple[Rule, ...] = (
     *EXTERNAL,
     *BACKEND,
     *MODEL,
+    *SERVER,
     *STRATEGY,
     *STEP,
     *GATE,

@@ -6,7 +6,7 @@ from pathlib import Path
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
-from sluice_core.api.server import get_model_uri
+from sluice_core.api.server import get_model_uri, is_server_uri
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import parse_alias
@@ -31,6 +31,8 @@ def attach_to_deployments(
             continue
         stated = body["spec"]["model"]
         model = Model(uri=get_model_uri(stated), digest=stated.get("digest", ""))
+        if is_server_uri(model.uri):
+            continue
         found = fetch_attestations(target, model, workspace)
         submit(target, rollouts, model, found)
         if not model.digest and not parse_alias(model.uri) and not _is_return(body, model):
@@ -47,6 +49,8 @@ def _is_return(body: Object, model: Model) -> bool:
 
 def fetch_attestations(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:
     """Build a model's attestations from its package. If that fails, warn and return none."""
+    if is_server_uri(model.uri):
+        return []
     try:
         return build_from_package(target, model, workspace)
     except KNOWN_ERRORS as error:

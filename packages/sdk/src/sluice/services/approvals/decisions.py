@@ -10,6 +10,7 @@ from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
 from sluice_core.api.approval import MAX_OVERRIDE, ApprovalDecision, ApprovalRole, ModelApproval
 from sluice_core.api.load import parse_governance
+from sluice_core.api.server import is_server_uri
 from sluice_core.errors import SpecError
 from sluice_core.governance.approvals import REFUSALS
 from sluice_kube.errors import ForbiddenError
@@ -131,7 +132,9 @@ def check_intent(target: Target, request: ApprovalRequest, intent: Intent) -> No
         raise SpecError(
             f"{name}: a decision is bound to the package's digest, but {request.model.uri} has"
             " none",
-            hint="set spec.model.digest",
+            hint="use an image and set spec.model.digest"
+            if is_server_uri(request.model.uri)
+            else "set spec.model.digest",
             code="MissingDigest",
         )
     if not request.policy and intent.role is not ApprovalRole.TESTER:

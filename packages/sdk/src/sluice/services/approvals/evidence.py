@@ -9,6 +9,7 @@ from typing import Any
 from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.governance import TrustedKey
+from sluice_core.api.server import is_server_uri
 from sluice_core.governance.evidence import METRICS, read_package_files, verify_attestations
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.errors import SigningError
@@ -55,6 +56,8 @@ def find_objective(model: Model, attestations: Sequence[AttestationSpec]) -> Obj
 
 def _read_package(empty: ModelEvidence, attestations: Sequence[AttestationSpec]) -> ModelEvidence:
     problem = "no evaluation is attached; submit it with `sluice stage attest`"
+    if is_server_uri(empty.uri):
+        problem = "the model runs in a server of its own, so Sluice has no evaluation of it"
     for one in (one for one in attestations if one.type is AttestationType.PACKAGE):
         try:
             with report_malformed("the package's evaluation"):

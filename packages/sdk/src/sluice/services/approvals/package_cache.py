@@ -7,6 +7,7 @@ from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.attestation import AttestationSpec
+from sluice_core.api.server import is_server_uri
 from sluice_operator.registry.uri import parse_version
 
 from sluice.errors import InvalidInputError, UnavailableError
@@ -33,6 +34,8 @@ def load_attestations(target: Target, uid: str, model: Model) -> list[Attestatio
         UnavailableError: The package is still being read, or its workspace is unknown.
         InvalidInputError: In a cluster, the model is not a version in the registry.
     """
+    if is_server_uri(model.uri):
+        return []
     uri = hide_passwords(model.uri)
     if target.is_cluster and not parse_version(model.uri):
         # Any other URI would let the author of a spec choose what this process reads.

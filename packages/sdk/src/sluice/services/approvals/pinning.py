@@ -5,6 +5,7 @@ from pathlib import Path
 
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import Documents
+from sluice_core.api.server import is_server_uri
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.registry.uri import parse_alias
@@ -40,15 +41,16 @@ def _pin(
         target = replace(target, namespace=str(stated or ""))
     if not (has_policy or is_governed(open_rollouts(target), wanted.to_dict())):
         return wanted
-    if not (digest := _find_digest(target, name, Model(uri=model.uri), workspace)):
+    of_image = (model.image or "").partition("@")[2]
+    if not (digest := _find_digest(target, name, Model(uri=model.uri), workspace, of_image)):
         return wanted
     inform(f"{name}: using the digest {digest[:19]}, because the GovernancePolicy requires one")
     spec = wanted.spec.model_copy(update={"model": model.model_copy(update={"digest": digest})})
     return wanted.model_copy(update={"spec": spec})
 
 
-def _find_digest(target: Target, name: str, model: Model, workspace: Path) -> str:
-    """Return the package's digest, or the one that it had before if it cannot be read now."""
+def _find_digest(target: Target, name: str, model: Model, workspace: Path, of_image: str) -> str:
+    """Return the model's digest, or the one that it had before if it cannot be read now."""
     rollouts = open_rollouts(target)
     body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) or {}
     known = next(filter(model.matches, list_revisions(body)), {})
@@ -56,6 +58,8 @@ def _find_digest(target: Target, name: str, model: Model, workspace: Path) -> st
     earlier = (model.matches(applied) and applied.get("digest")) or known.get("digest", "")
     if known and not earlier:  # a digest would turn a rollback or a no-op into a new release
         return ""
+    if is_server_uri(model.uri):
+        return of_image
     try:
         return build_from_package(target, model, workspace)[0].digest
     except KNOWN_ERRORS:  # attaching the evidence reports the error

@@ -16,6 +16,7 @@ from sluice_components.predict.model import REGISTRY_PREFIX, open_model
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_local_path
 from sluice_components.workspace import find_project_folder
+from sluice_core.api.server import get_model_uri, is_server_uri
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.errors import DamagedError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
@@ -162,8 +163,8 @@ def _add_deployment(
         if (one := getattr(status, role))
     }
     model = body["spec"]["model"]
-    if not only_accepted and all(model["uri"] != one.uri for one in roles.values()):
-        roles["desired"] = ModelChoice(uri=model["uri"], digest=model.get("digest", ""))
+    if not only_accepted and all(get_model_uri(model) != one.uri for one in roles.values()):
+        roles["desired"] = ModelChoice(uri=get_model_uri(model), digest=model.get("digest", ""))
     seen = set[str]()
     for role, choice in roles.items():
         with found.record_gap(f"{name} ({role})", is_required=role in _SERVING_ROLES):
@@ -183,6 +184,8 @@ class ModelReader:
 
     def read(self, choice: ModelChoice) -> list[OnlineView]:
         """Return the views of a model."""
+        if is_server_uri(choice.uri):
+            return []
         uri = choice.uri  # an alias may have moved since the last call
         self._registry.check_source(uri)
         source = self._registry.find_version(uri).source if uri.startswith(REGISTRY_PREFIX) else uri

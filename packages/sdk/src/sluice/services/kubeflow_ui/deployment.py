@@ -8,6 +8,7 @@ from sluice_components.cluster import OPTIONS
 from sluice_components.deploy.stage import ModelVersion
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import parse_value
+from sluice_core.api.server import get_model_uri
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
@@ -64,15 +65,16 @@ def deploy_release(cluster: KubernetesClient, release: Release, package: ModelPa
 
 def _change_model(cluster: KubernetesClient, existing: Object, release: Release) -> list[str]:
     current, version = existing["spec"]["model"], release.version
-    if current["uri"] == version.uri:
+    uri = get_model_uri(current)
+    if uri == version.uri:
         return [f"The ModelDeployment {release.name} already has this version."]
-    if current["uri"] == f"models:/{version.name}@{release.alias}" and not current.get("digest"):
+    if uri == f"models:/{version.name}@{release.alias}" and not current.get("digest"):
         follows = f"The ModelDeployment {release.name} follows the alias {release.alias}."
         return [follows, _describe_policy(existing)]
-    if not current["uri"].startswith(f"models:/{version.name}/"):
+    if not uri.startswith(f"models:/{version.name}/"):
         raise ProjectError(
             f"{version.uri} is registered but not deployed, because the ModelDeployment"
-            f" {name_of(existing)} specifies {current['uri']}",
+            f" {name_of(existing)} specifies {uri}",
             hint="edit its `spec.model`, or use another model name",
             code="DeploymentHasAnotherModel",
         )
@@ -81,7 +83,7 @@ def _change_model(cluster: KubernetesClient, existing: Object, release: Release)
     keys = ("name", "namespace", "uid", "resourceVersion")
     metadata = {key: existing["metadata"][key] for key in keys}
     cluster.apply(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": {"model": model}})
-    changed = f"Changed the ModelDeployment {release.name} from {current['uri']} to {version.uri}."
+    changed = f"Changed the ModelDeployment {release.name} from {uri} to {version.uri}."
     return [changed, _describe_policy(existing)]
 
 

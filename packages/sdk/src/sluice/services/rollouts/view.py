@@ -28,6 +28,7 @@ _NO_STABLE = "NoStableRevision"
 _NOTES = {
     "QualityJudged": "quality",
     "Compatible": "compatibility",
+    "ChecksLimited": "not checked",
     "FeaturesVerified": "features",
     "UsersCounted": "users",
     "FollowingAlias": "registry",

@@ -78,7 +78,7 @@ class Model:
 
     def matches(self, other: Mapping[str, Any] | None) -> bool:
         """Return whether a revision, or the model of a spec, is this model."""
-        if not other or other["uri"] != self.uri:
+        if not other or get_model_uri(other) != self.uri:
             return False
         return not self.digest or other.get("digest", "") in {"", self.digest}
 

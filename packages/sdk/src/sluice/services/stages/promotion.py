@@ -307,7 +307,7 @@ def _copy_package(
 
 def _pin(document: Object, uri: str, digest: str) -> Object:
     model = document["spec"]["model"]
-    if parse_alias(model["uri"]):
+    if parse_alias(get_model_uri(model)):
         warn(f"the next stage is pinned to {uri}, and does not follow {model['uri']}")
     pinned = {**model, "uri": uri, "digest": digest}
     return {**document, "spec": {**document["spec"], "model": pinned}}

@@ -1,0 +1,55 @@
+"""A GovernancePolicy is enforced for a server, or holds it with a remedy."""
+
+import pytest
+from support.operator.governed import GovernedWorld
+from support.rollout.clearance import digest_of
+
+SERVER = {"version": "1", "response": {"prediction": "p"}, "allowMirroring": True}
+URL = SERVER | {"url": "http://churn.invalid"}
+DIGEST = digest_of("v1")
+IMAGE = SERVER | {"image": f"registry.invalid/churn@{DIGEST}", "port": 80, "digest": DIGEST}
+
+
+def deploy(model, **policy):
+    world = GovernedWorld()
+    world.govern(**policy)
+    world.deploy("v1", model=model)
+    world.run(3)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("model", "policy", "remedy"),
+    [(URL, {}, "use model.image"), (IMAGE, {"classes": {}}, "only a model package has")],
+)
+def test_a_requirement_that_a_server_cannot_meet_holds_it(model, policy, remedy):
+    world = deploy(model, **policy)
+    world.approve("v1")
+    world.run(5)
+    assert not world.loaded
+    assert any(remedy in one["message"] for one in world.governance["requirements"])
+
+
+def test_the_approval_of_an_image_covers_its_settings():
+    world = deploy(IMAGE)
+    assert not world.loaded
+    world.approve("v1")
+    world.until(lambda: world.stable)
+    world.deploy("v1", model=IMAGE | {"port": 81})
+    world.start()
+    world.run(5)
+    assert len(world.world.running) == 1
+    assert world.governance["stable"]["state"] == "Approved"
+    world.approve("v1")
+    world.until(lambda: world.status["stable"]["server"]["port"] == 81)
+    assert set(world.replays()) == {True}
+
+
+def test_the_status_names_what_is_not_checked():
+    world = deploy(URL)
+    assert "model.version" in world.condition("ChecksLimited")["message"]
+    assert "model.sample" in world.condition("ChecksLimited")["message"]
+    world.deploy("v1", model=IMAGE | {"sample": "s3://models/sample", "request": {"rows": "@"}})
+    world.run(2)
+    assert "model.version" not in world.condition("ChecksLimited")["message"]
+    assert "model.sample" not in world.condition("ChecksLimited")["message"]
