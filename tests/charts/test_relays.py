@@ -168,10 +168,11 @@ def test_an_image_that_ends_fails_with_the_cause(world, ending, words):
 
 
 def test_the_status_has_the_cause_of_a_waiting_relay(world):
-    world.available, world.waiting = {TWO.name: 0}, {TWO.name: "connection refused"}
+    world.available, world.causes = {TWO.name: 0}, {"sluice_relay_waiting": "connection refused"}
     world.run(canary(URL))
     report_container(world, "model-server", {"running": {"startedAt": BEGINNING.isoformat()}})
     assert "connection refused" in world.observe().waiting[TWO.name]
+    assert world.observe().problems == {}
 
 
 class Counting(BaseHTTPRequestHandler):

@@ -128,6 +128,15 @@ class TestOwnServers:
         own.apply_url("marked", url=f"{URL}/locked", secretName="regions")
         own.judge("Promoted")
 
+    def test_more_a_stable_server_that_is_down_without_traffic(self, own):
+        own.served.until_phase("Healthy")
+        kubectl("label", "pod", "regions", "app-", "-n", NAMESPACE)
+        try:
+            own.served.until(lambda s: s["phase"] == "Degraded" and URL in s["message"])
+        finally:
+            kubectl("label", "pod", "regions", "app=regions", "-n", NAMESPACE)
+        own.served.until_phase("Healthy")
+
     def test_more_an_image_that_never_listens(self, own):
         own.apply_image("deaf", port=81)
         own.served.until(lambda status: "127.0.0.1:81" in status["CandidateReady"]["message"])

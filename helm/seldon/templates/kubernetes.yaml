@@ -108,7 +108,8 @@ template:
           timeoutSeconds: 10
           failureThreshold: 1800
         readinessProbe:
-          httpGet: {path: /v2/health/ready, port: http}
+          # A relay counts the failures of a brief outage. A longer one shows even without traffic.
+          httpGet: {path: /v2/health/{{ eq $kind "server" | ternary "ready" "upstream" }}, port: http}
           periodSeconds: 5
           timeoutSeconds: 10
         livenessProbe:

@@ -53,8 +53,8 @@ class WorkloadWorld(SeldonWorld):
         self.is_gateway_stuck = False
         self.available: dict[str, int] = {}
         """The available Pods of the revisions that do not have all."""
-        self.waiting: dict[str, str] = {}
-        """What the relays report."""
+        self.causes: dict[str, str] = {}
+        """What the relays report, by metric."""
         self.cluster.create(POD_TEMPLATE, TEMPLATE)
         self.watch()
 
@@ -66,7 +66,7 @@ class WorkloadWorld(SeldonWorld):
             store=store or self.store,
             loaded=self.loaded,
             resolve=self.resolve,
-            read_waiting=lambda revision, _: self.waiting.get(revision, ""),
+            read_cause=lambda metric, *_: self.causes.get(metric, ""),
             clock=lambda: BEGINNING + timedelta(seconds=self.seconds),
         )
         return BackendPair(

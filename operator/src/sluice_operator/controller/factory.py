@@ -55,7 +55,7 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SELDON_V2_OWN_SERVERS,
     MetricNames,
 )
-from sluice_operator.evidence.prometheus.relays import read_waiting
+from sluice_operator.evidence.prometheus.relays import read_cause
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
@@ -172,7 +172,7 @@ class SharedClients:
                     loaded=self.loaded_routes,
                     resolve=resolve,
                     clock=self.clock,
-                    read_waiting=partial(self._read_waiting, body),
+                    read_cause=partial(self._read_cause, body),
                 ),
                 wanted=self._choose_backend(body, spec),
                 has_served="stable" in status,
@@ -194,11 +194,11 @@ class SharedClients:
         has_choice = self.has_seldon and not needs_relay(body, spec)
         return spec.backend.type if has_choice else BackendType.KUBERNETES
 
-    def _read_waiting(self, body: Object, revision: str, since: datetime) -> str:
+    def _read_cause(self, body: Object, metric: str, revision: str, since: datetime) -> str:
         if self.prometheus is None:
             return ""
         labels = self.prometheus.labels | self._labels(body)
-        return read_waiting(self.prometheus.api, labels, revision, since)
+        return read_cause(self.prometheus.api, labels, metric, revision, since)
 
     def _may_move(self, body: Object, spec: Spec) -> bool:
         """Return whether the Kubernetes backend is wanted, or could have the deployment."""

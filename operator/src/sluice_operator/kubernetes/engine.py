@@ -59,8 +59,9 @@ from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS, SERVER_TEMPLATE
 from sluice_operator.kubernetes.readiness import (
-    ReadWaiting,
+    ReadCause,
     describe_shortage,
+    find_problems,
     find_readiness,
     get_revision,
 )
@@ -101,10 +102,10 @@ class KubernetesEngine:
         loaded: LoadedRoutes,
         resolve: Resolve,
         clock: Callable[[], datetime] = lambda: datetime.now(UTC),
-        read_waiting: ReadWaiting | None = None,
+        read_cause: ReadCause = lambda *_: "",
     ) -> None:
         self._target, self._store, self._loaded = target, store, loaded
-        self._resolve, self._clock, self._read_waiting = resolve, clock, read_waiting
+        self._resolve, self._clock, self._read_cause = resolve, clock, read_cause
         self._key = target.namespace, target.deployment
         self._writer = ObjectWriter(target, _PRODUCT, cluster, store)
         self._failed: frozenset[str] = frozenset()
@@ -128,7 +129,7 @@ class KubernetesEngine:
 
     def observe(self, name: str) -> ServingStatus:
         """See `ServingEngine.observe`."""
-        found, limit = self._find_readiness(self._read_waiting), self._find_limit()
+        found, limit = self._find_readiness(self._read_cause), self._find_limit()
         self._failed = frozenset(found.failed)
         is_loaded = self.routes_age is not None
         return ServingStatus(
@@ -139,6 +140,7 @@ class KubernetesEngine:
             route_error="" if is_loaded else self._loaded.get_problem(self._target.namespace),
             limit=limit.message,
             limit_reason=limit.reason,
+            problems=find_problems(self._index(DEPLOYMENT), self._clock(), self._read_cause),
         )
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
@@ -197,10 +199,10 @@ class KubernetesEngine:
         services = self._index(SERVICE).items()
         return {name: ip for name, one in services if (ip := one["spec"].get("clusterIP"))}
 
-    def _find_readiness(self, read_waiting: ReadWaiting | None = None) -> Readiness:
+    def _find_readiness(self, read_cause: ReadCause | None = None) -> Readiness:
         """A revoked candidate fails. Stable does not, or a typo in a list would be an outage."""
         workloads, routes = self._index(DEPLOYMENT), self._read_upstreams().routes
-        found = find_readiness(workloads, self._list(POD), routes, self._clock(), read_waiting)
+        found = find_readiness(workloads, self._list(POD), routes, self._clock(), read_cause)
         revoked = {k: why for k, why in self.find_revoked().items() if k == self._target.candidate}
         ready = found.ready.intersection(self._read_addresses()).difference(revoked)
         return replace(found, ready=ready, failed={**found.failed, **revoked})

@@ -28,8 +28,12 @@ _NOT_CRASHES = frozenset({"Unknown", "ContainerStatusUnknown"})
 """The reasons after a node has restarted."""
 _LOG_CHARACTERS = 200
 
-ReadWaiting = Callable[[str, datetime], str]
-"""Returns why the relay of a revision, started at a given time, is not ready, or ""."""
+RELAY_WAITING, RELAY_PROBLEM = "sluice_relay_waiting", "sluice_relay_problem"
+"""Gauges whose value is the time at which a relay reported the label `cause`."""
+PROBLEM_MEMORY = timedelta(minutes=5)
+
+ReadCause = Callable[[str, str, datetime], str]
+"""Returns the latest cause that such a gauge has had for a revision since a time, or ""."""
 
 
 def get_revision(body: Object) -> str:
@@ -42,7 +46,7 @@ def find_readiness(
     pods: Sequence[Object],
     routes: Routes,
     now: datetime,
-    read_waiting: ReadWaiting | None = None,
+    read_cause: ReadCause | None = None,
 ) -> Readiness:
     """Return the state of the revisions. A new one is ready once all of its replicas are."""
     ready, failed, waiting = set(), {}, {}
@@ -55,12 +59,24 @@ def find_readiness(
         if failure := next(_find_failures(own, now, is_serving=revision in ready), ""):
             failed[revision] = failure
         elif not is_whole:
-            cause = _describe_wait(workload, own, read_waiting) if read_waiting else ""
+            cause = _describe_wait(workload, own, read_cause) if read_cause else ""
             waiting[revision] = describe_shortage(workload, own) or (
                 f"{available} of {workload['spec']['replicas']} Pods of the Deployment"
                 f" {name_of(workload)} are ready{cause}; {_format_advice(workload)}"
             )
     return Readiness(ready=frozenset(ready), failed=failed, waiting=waiting)
+
+
+def find_problems(
+    workloads: Mapping[str, Object], now: datetime, read_cause: ReadCause
+) -> dict[str, str]:
+    """Return `ServingStatus.problems`."""
+    return {
+        revision: cause
+        for revision, one in workloads.items()
+        if annotation(one, LOCATION_ANNOTATION)
+        and (cause := read_cause(RELAY_PROBLEM, revision, now - PROBLEM_MEMORY))
+    }
 
 
 def describe_shortage(workload: Object, pods: Sequence[Object]) -> str:
@@ -75,7 +91,7 @@ def describe_shortage(workload: Object, pods: Sequence[Object]) -> str:
     return problem and f"{problem}; {_format_advice(workload)}"
 
 
-def _describe_wait(workload: Object, pods: Sequence[Object], read_waiting: ReadWaiting) -> str:
+def _describe_wait(workload: Object, pods: Sequence[Object], read_cause: ReadCause) -> str:
     starts = [
         since
         for pod in pods
@@ -88,7 +104,7 @@ def _describe_wait(workload: Object, pods: Sequence[Object], read_waiting: ReadW
     ]
     if not (starts and annotation(workload, LOCATION_ANNOTATION)):
         return ""
-    cause = read_waiting(get_revision(workload), min(starts))
+    cause = read_cause(RELAY_WAITING, get_revision(workload), min(starts))
     return cause and f": {cause}"
 
 

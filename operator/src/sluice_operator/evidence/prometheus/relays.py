@@ -1,4 +1,4 @@
-"""Reads why a relay is not ready, so that the operator needs no connection to its Pod."""
+"""Reads why a relay's server fails, so that the operator needs no connection to the Pod."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -9,16 +9,14 @@ from sluice_operator.evidence.prometheus.counters import Labels
 from sluice_operator.evidence.prometheus.metric_names import MetricFamily
 from sluice_operator.evidence.prometheus.response import PrometheusError
 
-RELAY_WAITING = MetricFamily(metric="sluice_relay_waiting", revision="revision")
-"""The value is the time at which the relay reported the label `cause`."""
-REFRESH_SECONDS = 10
+REFRESH_SECONDS = 2
 
 
-def read_waiting(
-    api: PrometheusClient, labels: Mapping[str, str], revision: str, since: datetime
+def read_cause(
+    api: PrometheusClient, labels: Mapping[str, str], metric: str, revision: str, since: datetime
 ) -> str:
     """Return the latest cause that a revision's relays have reported since a time, or ""."""
-    selector = RELAY_WAITING.selector((revision,), labels)
+    selector = MetricFamily(metric=metric, revision="revision").selector((revision,), labels)
     series = _query(api, selector, api.monotonic() // REFRESH_SECONDS)
     at, newest = max(((at, one) for one, at in series.items()), default=(0, ()))
     return dict(newest).get("cause", "") if at >= since.timestamp() else ""
@@ -28,5 +26,5 @@ def read_waiting(
 def _query(api: PrometheusClient, selector: str, _period: float) -> Mapping[Labels, float]:
     try:
         return api.last(selector, api.now())
-    except PrometheusError:  # the status still names the Pods
+    except PrometheusError:  # the status then has no cause
         return {}
