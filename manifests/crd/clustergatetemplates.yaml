@@ -402,7 +402,7 @@ spec:
                       ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
                       == ''Paired'' && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'')
                       || (has(self.margin) ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'',
-                      ''RejectionRate''])'
+                      ''RejectionRate'', ''FeatureSkew''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',

@@ -250,6 +250,9 @@ spec:
                         default: 15
                         maximum: 240
                         minimum: 1
+                    x-kubernetes-validations:
+                    - rule: '!self.path.matches(''//|/[.][.]?(/|$)'') && !self.otherPaths.exists(p, p.matches(''//|/[.][.]?(/|$)''))'
+                      message: a path with //, /./ or /../ matches no request; remove these parts
                   response:
                     description: The predictions in the server's responses.
                     type: object
@@ -292,6 +295,16 @@ spec:
                         type: string
                         maxLength: 12
                         pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: self.classes.size() > 1 || (self.classes.size() == 0 && !has(self.score) &&
+                        !has(self.confidence))
+                      message: a classifier has at least two classes; list all of them in classes
+                    - rule: '!has(self.positive) || (self.classes.size() == 2 && self.positive in self.classes)'
+                      message: positive must be one of exactly two classes; correct it, or remove it
+                    - rule: '!has(self.threshold) || (self.classes.size() == 2 && !has(self.prediction)
+                        && double(self.threshold) > 0.0 && double(self.threshold) < 1.0)'
+                      message: threshold selects one of two classes by score; use a value between 0 and
+                        1, and remove prediction
                   objective:
                     description: 'What the server''s model is for. Default: as in `sample`, or else `classify`
                       or `amount`.'
@@ -312,12 +325,18 @@ spec:
                         type: string
                         maxLength: 17
                         pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                        x-kubernetes-validations:
+                        - rule: double(self) > 0.0
+                          message: errorCap is zero; use about the 99th percentile of the absolute errors
                   sample:
                     description: URI of the profile that `sluice rollout init --sample` creates. It adds
                       segments, drift detection and checks of the inputs.
                     type: string
                     maxLength: 2048
                     minLength: 1
+                    x-kubernetes-validations:
+                    - rule: self.matches('^([a-z][a-z0-9+.-]*://|models:/).')
+                      message: the URI has no scheme; use a URI such as s3://bucket/path
                   secretName:
                     description: Secret in the same namespace with the credentials for `uri` or `url`.
                       For `url` in local mode, it is the directory `.sluice/secrets/NAME`, with a file
@@ -397,6 +416,26 @@ spec:
                     description: '`false` stops this deployment from moving the `champion` alias, for
                       example in staging.'
                     type: boolean
+                x-kubernetes-validations:
+                - rule: 'has(self.uri) ? !(self.uri.startsWith(''server://'') || has(self.version) ||
+                    has(self.url) || has(self.image) || has(self.port) || has(self.command) || has(self.args)
+                    || has(self.env) || has(self.request) || has(self.response) || has(self.objective)
+                    || has(self.sample) || has(self.baseline)) : has(self.version)'
+                  message: set either uri for a package, or version and the settings of your own server
+                - rule: has(self.image) == has(self.port) && !(has(self.url) && has(self.image))
+                  message: set either url, or image and port
+                - rule: has(self.image) || !(has(self.command) || has(self.args) || has(self.env))
+                  message: command, args and env apply only to an image; remove them
+                - rule: '!has(self.image) || !has(self.secretName) || has(self.sample)'
+                  message: 'secretName: an image gets no credentials from a spec; remove this field'
+                - rule: '!has(self.version) || self.digest == '''' || (has(self.image) && self.image.endsWith(self.digest))'
+                  message: 'digest: only a package or an image can be verified; remove this field, or
+                    use the digest of the image'
+                - rule: '!has(self.objective) || (self.objective.goal == ''classify'' ? (has(self.response)
+                    ? self.response.classes.size() : 0) > 0 : (has(self.response) ? self.response.classes.size()
+                    : 0) == (self.objective.goal == ''amount'' ? 0 : 2))'
+                  message: objective.goal does not fit response.classes; list two for detect and score,
+                    all for classify, and none for amount
               strategy:
                 description: How a new model is rolled out.
                 type: object
@@ -1042,7 +1081,7 @@ spec:
                       ''MeanSquaredError'', ''PredictedTotal'', ''Ranking''] ? ''Paired'' : ''Relative'')
                       == ''Paired'' && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'')
                       || (has(self.margin) ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'',
-                      ''RejectionRate''])'
+                      ''RejectionRate'', ''FeatureSkew''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
@@ -2218,6 +2257,44 @@ spec:
                 != ''Observe''))'
               message: an External Canary has no built-in quality guardrail; add an Accuracy or MeanAbsoluteError
                 gate, or remove all steps
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (has(self.model.response) && (has(self.model.response.prediction)
+                || has(self.model.response.score)))'
+              message: model.response does not select a prediction; set its prediction or score
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.sample) || (has(self.model.request)
+                && has(self.model.request.rows)))'
+              message: model.sample needs the inputs of each request; set model.request.rows
+            - rule: '!(has(self.model.url) || has(self.model.image)) || ((has(self.model.allowMirroring)
+                && self.model.allowMirroring) || (self.strategy.steps.size() > 0 ? !self.strategy.steps.exists(s,
+                has(s.mirror) && s.mirror.percent > 0) : !(self.strategy.type in [''Shadow'', ''BlueGreen''])))'
+              message: 'mirroring repeats the side effects and the cost of each request; set model.allowMirroring:
+                true, or use a Canary without mirror steps'
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (self.backend.type != ''SeldonV1'')'
+              message: 'SeldonV1 serves only model packages; set backend.type: Kubernetes'
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.outputs) && !(has(self.fallback)
+                && has(self.fallback.default)))'
+              message: outputs and fallback.default cannot write your server's format; remove them, and
+                use fallback.previous
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.request) || self.gates.all(g,
+                !has(g.threshold) || duration(g.threshold).getSeconds() < self.model.request.timeoutSeconds))'
+              message: no response can be slower than model.request.timeoutSeconds; lower the gate's threshold
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!self.strategy.steps.exists(s,
+                has(s.backtest)))'
+              message: a backtest needs a model package; remove the step, or import the model
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.stream) || !has(self.stream.input))'
+              message: scoring a topic needs a model package; remove stream.input, or import the model
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!self.gates.exists(g, g.metric
+                == ''FeatureSkew''))'
+              message: FeatureSkew needs a model package with feature views; remove the gate
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (has(self.model.sample) || !(has(self.recording)
+                || (has(self.monitor) && has(self.monitor.review)) || self.gates.exists(g, g.metric ==
+                ''FeatureDrift'' || (has(g.by) && g.by.size() > 0))))'
+              message: recording, monitor.review, FeatureDrift and gates by segment need the server's
+                inputs; set model.sample, or remove them
+            - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.response) ||
+                has(self.model.response.score) || has(self.model.response.confidence) || !self.gates.exists(g,
+                g.metric in [''BrierScore'', ''LogLoss'', ''Ranking'']))'
+              message: BrierScore, LogLoss and Ranking need probabilities; set model.response.score, or
+                use another metric
             - rule: self.backend.type == 'External' || self.strategy.type != 'Canary' || self.strategy.steps.size()
                 == 0 || self.strategy.steps.exists(s, has(s.setWeight))
               message: 'strategy.steps: Canary requires a setWeight step; add one, or set type: Shadow
