@@ -157,7 +157,7 @@ CASES: tuple[Case, ...] = (
         server({"request": {"path": "/.a/"}}),
         server({"request": {"path": "/a/.."}}),
     ),
-    _pair("responses-stay-unchanged", server(fallback={}), server(outputs={})),
+    _pair("responses-stay-unchanged", server(fallback={}, gates=[SLO]), server(outputs={})),
     _pair(
         "threshold-is-below-the-timeout",
         server({"request": {"timeoutSeconds": 2}}, gates=[FAST | {"threshold": "1s"}]),

@@ -45,6 +45,15 @@ def test_the_approval_of_an_image_covers_its_settings():
     assert set(world.replays()) == {True}
 
 
+def test_the_approval_of_an_image_does_not_cover_its_baseline():
+    baseline = {"version": "0", "image": f"registry.invalid/churn@{digest_of('v0')}"}
+    world = deploy(IMAGE | {"baseline": baseline})
+    world.approve("v1")
+    world.run(5)
+    assert not world.loaded
+    assert world.governance["digest"] == digest_of("v0")
+
+
 def test_the_status_names_what_is_not_checked():
     world = deploy(URL)
     assert "model.version" in world.condition("ChecksLimited")["message"]
