@@ -29,6 +29,7 @@ _METADATA: Final = re.compile(
     r"(?i)version|latency|elapsed|threshold|timestamp|logit|_ms$"
     r"|^(id|request_?id|model_?(name|id)?|status_?code|success|ok|parameters|meta(data)?)$"
 )
+_HIGHEST: Final = "max_by(@, &score)"
 _DEPTH, _SHOWN = 6, 8
 
 
@@ -92,10 +93,11 @@ def _list_fields(document: Any, path: str, name: str, depth: int) -> Iterator[_F
             quoted = str(one["name"]).replace("'", r"\'")
             yield _Field(f"{path}[?name=='{quoted}'] | [0]", str(one["name"]), one)
     elif first and isinstance(first, list) and _is_ranked(first[0]):
-        yield from _list_fields(document, f"map(&max_by(@, &score), {path or '@'})", name, depth)
+        yield from _list_fields(document, f"map(&{_HIGHEST}, {path or '@'})", name, depth)
     else:
         is_object = isinstance(first, dict)
-        if not is_object or all(isinstance(one, int | float) for one in first.values()):
+        values = list(first.values()) if is_object else []
+        if not is_object or (values[1:] and all(isinstance(one, int | float) for one in values)):
             yield _Field(path or "@", name, value)
         each = "[*]" if isinstance(value, list) and "[*]" not in path else ""
         for key in first if is_object and depth else ():
@@ -109,12 +111,15 @@ def detect_response(
     """Return the expressions of `model.response` for the deployment with this name."""
     found = {key: getattr(given, key) for key in ("prediction", "score", "confidence")}
     is_ranking = rows == 1 and isinstance(document, list) and len(document) > 1
-    root = "max_by(@, &score)" if is_ranking and _is_ranked(document[0]) else ""
+    root = _HIGHEST if is_ranking and _is_ranked(document[0]) else ""
     fields = list(_list_fields(document, root, "", _DEPTH))
 
     def select(role: str) -> list[_Field]:
         free = (one for one in fields if one.expression not in found.values())
-        readers = ((one, {"classes": classes, **found, role: one.expression}) for one in free)
+        readers = (
+            (one, {"classes": classes, "prediction": found["prediction"], role: one.expression})
+            for one in free
+        )
         return [one for one, response in readers if _can_read(response, document, rows)]
 
     if not given.prediction:
@@ -122,7 +127,7 @@ def detect_response(
         found["prediction"] = _choose_prediction(select("prediction"), fields, classes, names)
     if classes and not (given.score or given.confidence):
         confidences = select("confidence") if found["prediction"] else []
-        found |= _choose_score(given, select("score"), confidences, classes)
+        found |= _choose_score(given, select("score"), confidences, rows)
     if not (found["prediction"] or found["score"]):
         shown = "; ".join(f"{one.expression} is {_preview(one.value)}" for one in fields[:_SHOWN])
         wanted = f"class ({', '.join(classes[:_SHOWN])})" if classes else "number"
@@ -153,19 +158,21 @@ def _choose_prediction(
 
 
 def _choose_score(
-    given: Server, scores: list[_Field], confidences: list[_Field], classes: Sequence[str]
+    given: Server, scores: list[_Field], confidences: list[_Field], rows: int
 ) -> dict[str, str]:
     options = [
         one
         for one in scores or confidences
         if _SCORE.search(one.name) or isinstance(_find_first(one.value), float | dict)
     ]
-    complete = [one for one in options if one in scores and not is_single(one.value, classes)]
+    complete = [one for one in options if one in scores and not is_single(one.value, rows)]
     if len(complete) == 1:
         return {"score": complete[0].expression}
     if not options:
         return {}
     expressions = [one.expression for one in options]
+    if confidences and _HIGHEST in expressions[0]:
+        return {"confidence": expressions[0]}
     hints = [_offer("--score", expressions) + Text(" if it is that of the class in {--positive}")]
     hints = hints if scores else []
     if confidences:
@@ -178,14 +185,13 @@ def _choose_score(
     return {}
 
 
-def is_single(score: Any, classes: Sequence[str]) -> bool:
+def is_single(score: Any, rows: int) -> bool:
     """Return whether a selected score has one number for each row, instead of one per class."""
-    if _has_tensors([score]):
-        return len(score["data"]) == count_rows(score) and is_single(score["data"], classes)
-    first = score[0] if isinstance(score, list) else score
+    score = score["data"] if _has_tensors([score]) else score
+    first = score[0] if score and isinstance(score, list) else score
     if isinstance(first, list | dict):
         return isinstance(first, list) and len(first) == 1
-    return count_rows(score) != len(classes) or 1 not in _list_counts(score)
+    return count_rows(score) == rows
 
 
 def has_class_names(score: Any) -> bool:

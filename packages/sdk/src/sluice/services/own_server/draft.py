@@ -262,7 +262,7 @@ def _describe_response(
     is_single = False
     if "score" in response:
         score = Expression("response.score", response["score"]).select(answer)
-        is_single = detect.is_single(score, classes)
+        is_single = detect.is_single(score, rows)
         if not (is_single or given.classes or detect.has_class_names(score)):
             problem = (
                 f"the response does not show the order of the classes in `{response['score']}`"

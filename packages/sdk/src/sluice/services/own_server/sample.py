@@ -75,7 +75,7 @@ class Sample:
             )
         names = (*example, *filter(None, (given.target, given.predicted)))
         request = ImportRequest(model="", data=source, personal=tuple(given.personal))
-        table = SampleTable(request, None, Features(form="frame", names=names))
+        table = SampleTable(request, object(), Features(form="frame", names=names))
         found = [one.column for one in table.features]
         self._columns = [_adapt(one, example[one.name]) for one in found if one.name in example]
         frame = table.read_other_inputs([*self._columns, *found[len(example) :]])

@@ -1,0 +1,278 @@
+"""Drafts the deployment of a user's own server."""
+
+import json
+import time
+from pathlib import Path
+from urllib.parse import unquote
+
+import pandas as pd
+import pytest
+import sluice
+from sluice.services.installation.target import Target
+from sluice.services.own_server import probe
+from sluice.services.own_server.draft import redraft_model
+from sluice_core.api.load import load
+from sluice_package.extraction import Expression, PredictionReader, count_rows
+from sluice_package.package import ModelPackage
+from sluice_package.reference import Reference
+from support.serving.relay import ScriptedServer, respond
+
+URL, ROW = "http://old.invalid/v1/models/m:predict", {"age": 30, "town": "a"}
+BINARY = {"classes": [0, 1], "objective": "classify"}
+AMOUNT, THREE = {"objective": "amount"}, {"classes": "a,b,c"}
+MOODS = {"classes": "NEGATIVE,POSITIVE", "objective": "classify"}
+GOOD, BAD = {"label": "POSITIVE", "score": 0.75}, {"label": "NEGATIVE", "score": 0.25}
+TABLE = pd.DataFrame(
+    {"age": range(600), "town": ["a", "b", "Secretville"] * 200, "y": [0, 1] * 300}
+)
+SAMPLE = {"sample": TABLE, "target": "y"}
+RARE = SAMPLE | {"sample": TABLE.assign(y=1 * (TABLE["age"] < 30))}
+
+
+def tensor(name, shape, data):
+    return {"name": name, "datatype": "FP32", "shape": shape, "data": data}
+
+
+V2 = {"id": "1", "inputs": [tensor("rows", [2, 2], [1, 2, 3, 4])]}
+TRITON = {
+    "model_name": "m",
+    "model_version": "1",
+    "outputs": [tensor("p", [2, 2], [0.25, 0.75, 1.0, 0.0])],
+}
+KSERVE = TRITON | {"parameters": None, "outputs": [tensor("output-0", [2], [1, 0])]}
+
+
+@pytest.fixture
+def client(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return sluice.Client(home=tmp_path / "my home")
+
+
+@pytest.fixture
+def draft(client):
+    def write(request=ROW, response="1", url=URL, policy=None, **options):
+        server = sluice.Server(
+            url, request=request, response=response, **{"allow_mirroring": True} | options
+        )
+        return load(client.write_deployment("churn", server=server, **policy or {})).spec
+
+    return write
+
+
+FORMATS = {
+    "fastapi": (ROW, {"churn": True, "version": 1, "cached": False}, BINARY, ["1"], None),
+    "fastapi-array": ({"features": [1.5, 2]}, {"price €": 9.5}, AMOUNT, [9.5], None),
+    "fastapi-named": (ROW, {"label": "b", "p": {"a": 0.25, "b": 0.75}}, THREE, ["b"], [0.75]),
+    "fastapi-vector": (ROW, {"prediction": 1, "proba": [0.25, 0.75]}, BINARY, ["1"], [0.75]),
+    "fastapi-score": (ROW, {"p": 0.25}, BINARY | {"score": "p"}, ["0"], [0.75]),
+    "fastapi-score-and-flag": (
+        ROW,
+        {"p": 0.25, "hit": True},
+        BINARY | {"score": "p", "prediction": "p > `0.5`"},
+        ["0"],
+        [0.75],
+    ),
+    "bentoml": ({"rows": [[1, 2], [3, 4]]}, [1, 0], BINARY, ["1", "0"], None),
+    "mlflow-records": ({"dataframe_records": [ROW]}, {"predictions": [2.5]}, AMOUNT, [2.5], None),
+    "mlflow-frame": (
+        {"dataframe_split": {"columns": ["x"], "data": [[1]]}},
+        {"predictions": [{"0": 1}]},
+        BINARY,
+        ["1"],
+        None,
+    ),
+    "triton": (V2, TRITON, BINARY, ["1", "0"], [0.75, 1]),
+    "kserve-v1": ({"instances": [[1, 2]]}, {"predictions": [1]}, BINARY, ["1"], None),
+    "kserve-v2": (V2, KSERVE, BINARY, ["1", "0"], None),
+    "transformers": (
+        {"inputs": "so: #1 😀 {x}"},
+        [GOOD],
+        MOODS | {"confidence": "[*].score"},
+        ["POSITIVE"],
+        [0.75],
+    ),
+    "transformers-all": ({"inputs": ["fine"]}, [[BAD, GOOD]], MOODS, ["POSITIVE"], [0.75]),
+    "transformers-flat": ({"inputs": "fine"}, [BAD, GOOD], MOODS, ["POSITIVE"], [0.75]),
+    # TensorFlow Serving's documented formats, which were not recorded from a server
+    "tf-row": (
+        {"instances": [1.0, 2.0, 5.0]},
+        {"predictions": [3.5, 4.0, 5.5]},
+        AMOUNT,
+        [3.5, 4, 5.5],
+        None,
+    ),
+    "tf-row-named": (
+        {"signature_name": "s", "instances": [ROW]},
+        {"predictions": [{"classes": "b", "scores": [0.25, 0.75, 0.0]}]},
+        THREE,
+        ["b"],
+        [0.75],
+    ),
+    "tf-columnar": (
+        {"inputs": {"x": [1, 2], "z": [3, 4]}},
+        {"outputs": [[2.5], [3.5]]},
+        AMOUNT,
+        [2.5, 3.5],
+        None,
+    ),
+    "tf-columnar-named": (
+        {"inputs": [[1, 2]]},
+        {"outputs": {"classes": ["b"], "scores": [[0.25, 0.75, 0.0]]}},
+        THREE,
+        ["b"],
+        [0.75],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_the_drafted_expressions_read_each_format(draft, name):
+    request, response, options, predictions, confidences = FORMATS[name]
+    model = draft(request, response, **options).model
+    rows = count_rows(Expression("", model.request.rows).select(request))
+    found = PredictionReader(model.response.to_dict()).read(response, {rows})
+    assert (found.predictions, found.confidences) == (predictions, confidences)
+    assert json.loads(model.request.example) == request
+
+
+@pytest.mark.parametrize(
+    ("response", "options", "remedy"),
+    [
+        ([1], {}, "`classes`"),
+        ([1], {"classes": "0,1"}, "objective='detect'"),
+        ([1], BINARY | {"objective": "detect"}, "positive='1'"),
+        ([1], BINARY | {"objective": "score"}, "pass `score`"),
+        ([1], BINARY | {"objective": "amount"}, "does not fit"),
+        ([1], BINARY | {"positive": 2}, "not one of two"),
+        ([7], BINARY, r"@ is \[7\]"),
+        ([1, 0, 1], BINARY, "`rows`"),
+        ({}, AMOUNT, "`prediction`"),
+        ([1.0], BINARY, "if it is a probability"),
+        ({"p": 0.75, "cached": False}, BINARY, "prediction='cached'"),
+        ({"low": 1, "high": 2}, AMOUNT, "prediction='low'` or `prediction='high'"),
+        ([GOOD], MOODS, "score=.* or pass `confidence="),
+        ([GOOD], MOODS | {"score": "[*].score"}, "positive='POSITIVE'"),
+        ([0.25, 0.75], BINARY | {"request": [ROW, ROW]}, "score='@'"),
+        ([[0.25, 0.75]], SAMPLE, "in that order"),
+        ([1], AMOUNT | {"request": {"people": [ROW], "debug": 1}}, "rows='people'"),
+        ([1], AMOUNT | {"request": "{'a': 1}"}, "cannot read `request`"),
+        ([1], AMOUNT | {"request": {"rows": []}, "rows": "rows"}, "no rows"),
+        ([1], AMOUNT | {"prediction": "a["}, "not valid JMESPath"),
+        ([1], AMOUNT | {"url": "http://me:hunter2@old.invalid"}, "^`url` is invalid"),
+        ([1], AMOUNT | {"url": "http://old.invalid:99999"}, "^`url` is invalid"),
+        ([1], AMOUNT | {"image": "churn:latest"}, "sha256"),
+        ([1], AMOUNT | {"secret": "../x"}, "`secret` is invalid"),
+        ([1], AMOUNT | {"candidate": URL}, "same server"),
+        ([1], AMOUNT | {"slices": "town"}, "requires `sample`"),
+        ([1], AMOUNT | {"policy": {"batch": True}}, "needs a model package"),
+        ([1], SAMPLE | {"target": "age", "request": {"town": "a"}}, "classes or amounts"),
+        ([1], SAMPLE | {"request": [[30, "a"]]}, "`features`"),
+        ([1], SAMPLE | {"request": {"Age": 1}}, "rename"),
+        ([1], SAMPLE | {"slices": "y"}, "not an input"),
+        ([1], SAMPLE | {"classes": "1,2"}, "in 300 rows"),
+        ([[0.25, 0.75]], BINARY | {"objective": "score", "allow_mirroring": False}, "mirroring"),
+    ],
+)
+def test_an_open_question_or_a_mistake_names_its_option(draft, tmp_path, response, options, remedy):
+    with pytest.raises(sluice.InvalidInputError, match=remedy):
+        draft(response=response, **options)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("options", "mirrors", "metrics"),
+    [
+        (RARE, True, ["Detection"]),
+        (RARE | {"slices": "town"}, False, ["Accuracy", "Accuracy"]),
+        (AMOUNT, True, ["MeanSquaredError"]),
+        (AMOUNT, False, ["MeanAbsoluteError"]),
+        ({"classes": "1,2,3"}, False, ["Accuracy", "PredictionShift"]),
+    ],
+)
+def test_the_first_analysis_waits_for_labels(draft, client, options, mirrors, metrics):
+    spec = draft(**options, allow_mirroring=mirrors, policy={"label_maturity": "30d"})
+    first, second, *_ = spec.strategy.steps
+    assert bool(first.mirror) == bool(spec.model.allow_mirroring) == mirrors
+    assert [spec.gate(one).metric for one in second.analysis.gates[:-2]] == metrics
+    assert mirrors or second.analysis.max_duration.days > 30
+
+
+def test_a_plan_recommends_nothing_that_needs_a_package(draft, client):
+    draft(**BINARY)
+    (plan,) = client.plan("churn.yaml")
+    assert plan.judges_quality
+    assert [one["route"] for one in plan.details["routes"]] == ["Review"]
+    assert "package" not in " ".join(plan.notes)
+
+
+@pytest.mark.parametrize("predicted", ["", "said"])
+def test_a_sample_has_only_measured_baselines_and_no_personal_values(draft, predicted):
+    TABLE.assign(said=[0, 1, 1, 1] * 150).to_csv("rows.csv", sep=";", index=False)
+    with pytest.warns(sluice.SluiceWarning, match="invented"):
+        spec = draft(
+            sample="rows.csv", target="y", predicted=predicted, slices="town", personal="town"
+        )
+    package = ModelPackage.open(unquote(spec.model.sample.removeprefix("file://")))
+    found = Reference.from_package(package)
+    assert (list(found.inputs), found.answers, spec.gate("quality").by) == ([*ROW], {}, ("town",))
+    assert (found.performance and found.performance.loss) == (0.25 if predicted else None)
+    assert not any(b"Secretville" in package.read(one) for one in package.manifest.files)
+
+
+def test_an_image_takes_its_port_from_the_url(draft):
+    old, new = (f"registry.invalid/churn@sha256:{one * 64}" for one in "01")
+    model = draft(url="http://old.invalid:81/p", image=old, candidate=new, **AMOUNT).model
+    assert (model.url, model.port, model.image, model.first.image) == (None, 81, new, old)
+
+
+@pytest.mark.parametrize("more", [{}, AMOUNT | {"request": ROW, "response": {"price": 1}}])
+def test_the_next_version_keeps_the_path_and_the_first_model(draft, more):
+    before = draft(**AMOUNT)
+    server = sluice.Server("http://new.invalid/two", version="2", **more)
+    found = redraft_model(Target(), "churn", server, {"spec": before.to_dict()})
+    after = before.model.model_validate(found)
+    assert (after.request.path, after.request.server_path) == (before.model.request.path, "/two")
+    assert after.first.uri == before.model.uri
+
+
+def trickle():
+    yield b"HTTP/1.1 200 OK\r\nx: "
+    for _ in range(200):
+        time.sleep(0.02)
+        yield b"x"
+
+
+@pytest.mark.parametrize(
+    ("script", "cause"),
+    [
+        (respond(b"", 307, "Location: /predict/"), "redirect to '/predict/'"),
+        (respond(b"<html>", 200, "Content-Type: text/html"), "text/html"),
+        (respond(b"age is missing", 422), "422: 'age is missing'"),
+        (respond(b"", 401), "SLUICE_RELAY_TOKEN"),
+        (respond(b" " * (probe.MAX_BYTES + 1)), "8 MiB"),
+        ([None], "`response`"),
+        (trickle(), "no complete response"),
+    ],
+)
+def test_a_bad_response_is_refused_after_one_request(draft, monkeypatch, script, cause):
+    if not isinstance(script, list):
+        monkeypatch.setattr(probe, "TIMEOUT_SECONDS", 0.3)
+    with ScriptedServer() as server:
+        server.script = script
+        with pytest.raises(sluice.SluiceError, match=cause):
+            draft(url=f"{server.url}/predict", response=None, **AMOUNT)
+    assert len(server.received) <= 1
+
+
+def test_credentials_reach_only_their_host_and_not_the_manifest(draft, monkeypatch):
+    monkeypatch.setenv("SLUICE_RELAY_TOKEN", "hunter2")
+    with ScriptedServer() as server, ScriptedServer() as other:
+        server.script = respond(b"1")
+        draft(url=server.url, response=None, secret="key", **AMOUNT)
+        assert "hunter2" not in Path("churn.yaml").read_text()
+        Path("churn.yaml").unlink()
+        with pytest.raises(sluice.InvalidInputError, match="SLUICE_RELAY_HOSTS"):
+            draft(url=other.url, response=None, secret="key", **AMOUNT)
+    assert [one.headers["authorization"] for one in server.received] == ["Bearer hunter2"]
+    assert not other.received
+    assert not Path("my home/secrets/key/SLUICE_RELAY_TOKEN").stat().st_mode & 0o077
