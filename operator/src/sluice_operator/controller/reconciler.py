@@ -248,7 +248,9 @@ class Reconciler:
                 uri=uri,
             )
             return self._wait(state, body, state.wanted.spec, message)
-        if not is_deleted(body) and self._deps.is_unguarded(body):
+        if not (is_deleted(body) or state.wanted.spec.is_external) and self._deps.is_unguarded(
+            body
+        ):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_GATEWAY)
         if get_code(state.status.message) in {WAITING_FOR_GATEWAY.code, WAITING_FOR_NAME.code}:
             state.status = replace(state.status, message="")
@@ -271,7 +273,8 @@ class Reconciler:
         )
         spec, body = governed.enforce(resolved.spec or spec), _show_settings(body, governed)
         backend, moving = deps.backend(body, spec, state.status.routing)
-        conditions = resolved.conditions + moving + deps.gateway(body, spec) + deps.namesakes(key)
+        guarded = () if spec.is_external else deps.gateway(body, spec)
+        conditions = resolved.conditions + moving + guarded + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
         reports += deps.recording.observe(key, spec.recording) + describe_limits(spec.model.server)

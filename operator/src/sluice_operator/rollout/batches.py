@@ -29,7 +29,7 @@ def find_gates_without_requests(spec: Spec, status: Status, now: datetime) -> tu
     gates = (gate for gate in spec.gates if gate.metric in BURST_METRICS - {Metric.COUNTERS})
     states = {gate.name: status.gates[gate.name] for gate in gates if gate.name in status.gates}
     has_requests = any(one.evidence.samples or one.evidence.stable.total for one in states.values())
-    if has_requests or status.phase not in {Phase.SHADOWING, Phase.PROGRESSING}:
+    if has_requests or spec.is_external or status.phase not in {Phase.SHADOWING, Phase.PROGRESSING}:
         return ()
     paired = filter(None, (one.evidence.paired for one in status.gates.values()))
     if all(one.tally.now < _SCRAPE_SECONDS for one in paired) and status.time_in_step(now) < _IDLE:

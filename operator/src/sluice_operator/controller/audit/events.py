@@ -18,7 +18,7 @@ from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import generation
 from sluice_core.governance.settings import list_changes, select_settings
-from sluice_core.phase import IDLE_PHASES
+from sluice_core.phase import IDLE_PHASES, show_log_outcome
 from sluice_core.text import format_message
 from sluice_core.types import Revision
 from sluice_kube.interface import Plain
@@ -172,7 +172,9 @@ def build_verdict_event(
         data={
             **_describe(ended.revision, registry),
             "attempt": ended.number,
-            "outcome": ended.outcome.value,
+            "outcome": show_log_outcome(ended.outcome.value, get_code(ended.cause))
+            if ended.revision.is_external
+            else ended.outcome.value,
             "code": get_code(ended.cause),
             "cause": format_message(ended.cause),
             "peakWeight": ended.peak_weight,

@@ -79,7 +79,7 @@ def store_logs(
         for row, (text, confidence, problem) in enumerate(_read_rows(log, known, parser), log.row):
             if problem:
                 reason = f"{problem}, so the row counts as a failure of this version"
-                invalid[index] = Refusal(index=index, reason=reason, code="InvalidLoggedPrediction")
+                invalid[index] = Refusal(index=index, reason=reason, code="InvalidValue")
             rows.append(
                 Prediction(
                     request_id=log.request_id,
@@ -112,7 +112,7 @@ def _read_policy(ledger: Ledger, deployment: str, version: str) -> LogPolicy:
             409,
             f"no deployment {deployment!r} has backend.type: External; check the name and the"
             " namespace, or apply its manifest, and send the logs again",
-            code="LogsNotExpected",
+            code="ObjectNotFound",
         )
     policy = LogPolicy.model_validate_json(found.body)
     if version not in policy.versions:
@@ -120,7 +120,7 @@ def _read_policy(ledger: Ledger, deployment: str, version: str) -> LogPolicy:
             409,
             f"{deployment} has no version {version!r}, only {', '.join(policy.versions)};"
             " correct the version, or apply it as spec.model.version, and send the logs again",
-            code="LogsNotExpected",
+            code="ObjectNotFound",
         )
     return policy
 
