@@ -1,6 +1,6 @@
 # The documentation site: `make docs`. The navigation is read from docs/index.md, so list a new page there.
 site_name: Sluice
-site_description: Train models and roll them out safely, on Kubernetes or on one machine
+site_description: Roll out machine learning models safely, on Kubernetes or on one machine
 site_dir: build/site
 strict: true
 use_directory_urls: false # the pages also open from disk

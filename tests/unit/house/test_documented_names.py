@@ -64,6 +64,8 @@ def find_unknown_words(line, cli):
             names = words.pop(0).split("|")
             yield from (name for name in names if name not in command.commands)
             command = command.commands.get(names[0], command)
+        if not any(one.param_type_name == "argument" for one in command.params):
+            yield from (word for word in words[:1] if word[0].islower())
         used = re.findall(r"(?<![^ \[])--?[a-z][\w-]*", " ".join(words))
         yield from sorted(set(used) - list_options(command))
 
@@ -228,6 +230,7 @@ def test_the_attributes_in_the_python_reference_exist():
         "$ .venv/bin/sluice up --prot=1",
         "sluice up && kubectl sluice down --prot",
         "features fill --shrink",
+        "sluice apply churn.yaml",
     ],
 )
 def test_a_wrong_command_is_found(line):
