@@ -426,6 +426,10 @@ spec:
                   message: command, args and env apply only to an image; remove them
                 - rule: '!has(self.image) || !has(self.secretName) || has(self.sample)'
                   message: 'secretName: an image gets no credentials from a spec; remove this field'
+                - rule: '!has(self.baseline) || (has(self.baseline.url) == has(self.url) && has(self.baseline.image)
+                    == has(self.image) && (has(self.url) || has(self.image) || !has(self.baseline.serverPath)))'
+                  message: baseline has another kind of address than the model; set url in both, image
+                    in both, or only version
                 - rule: '!has(self.version) || self.digest == '''' || (has(self.image) && self.image.endsWith(self.digest))'
                   message: 'digest: only a package or an image can be verified; remove this field, or
                     use the digest of the image'

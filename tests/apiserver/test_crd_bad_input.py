@@ -199,12 +199,14 @@ RELAYED = server(
     SAMPLE
     | {
         "allowMirroring": True,
+        "baseline": {"version": "0", "url": "http://old.invalid", "serverPath": "/v1/predict"},
         "request": {
             "path": "/predict",
             "serverPath": "/v2/predict",
             "otherPaths": ["/feedback"],
             "example": "{}",
             "timeoutSeconds": 30,
+            "id": "id",
             "rows": "rows",
         },
         "response": {"score": "p", "classes": ["a", "b"], "positive": "a", "threshold": "0.2"},
@@ -214,6 +216,7 @@ RELAYED = server(
 CONTAINED = server(
     IMAGE
     | {
+        "baseline": {"version": "0", "image": IMAGE["image"]},
         "command": ["serve"],
         "args": ["-v"],
         "env": [{"name": "A", "value": "1"}],

@@ -149,6 +149,11 @@ CASES: tuple[Case, ...] = (
     _pair("name-is-short", named("a" * 45), named("a" * 46)),
     _pair("model-is-a-package-or-a-server", server(), server({"uri": "models:/churn/3"})),
     _pair("server-has-one-address", server(IMAGE), server(IMAGE | {"port": None})),
+    _pair(
+        "baseline-is-like-the-model",
+        server({"baseline": {"version": "0", "url": "http://old.invalid"}}),
+        server({"baseline": {"version": "0"}}),
+    ),
     _pair("server-digest-is-verifiable", server(IMAGE | _ZEROS), server(_ZEROS)),
     _pair("only-an-image-has-a-command", server(IMAGE | {"args": ["a"]}), server({"args": ["a"]})),
     _pair("image-gets-no-secret", server({"secretName": "a"}), server(IMAGE | {"secretName": "a"})),

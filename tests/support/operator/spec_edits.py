@@ -24,6 +24,7 @@ SERVER = {
     "url": "http://own.invalid",
     "image": f"registry.invalid/own@sha256:{'0' * 64}",
     "port": 8000,
+    "baseline": {"version": "0", "image": f"registry.invalid/own@sha256:{'1' * 64}"},
     "command": ["own"],
     "args": ["own"],
     "env": [{"name": "OWN", "value": "own"}],
@@ -129,7 +130,9 @@ def edit(spec: dict[str, Any], path: str) -> dict[str, Any]:
     place = spec.setdefault(section, dict(_REQUIRED.get(section, {}))) if section else spec
     place[name] = EDITS[path]
     if section == "model" and name in SERVER:
-        unused = {"image", "port", "command", "args", "env"} if name == "url" else {"url"}
+        unused = (
+            {"image", "port", "command", "args", "env", "baseline"} if name == "url" else {"url"}
+        )
         spec["model"] = {key: one for key, one in SERVER.items() if key not in unused}
         spec["model"]["allowMirroring"] = True
         spec["stream"] = {key: STREAM[key] for key in ("brokers", "labels", "rejected")}

@@ -100,6 +100,19 @@ class ServerVariable(ApiModel):
     """Its literal value. It appears in the status, so it must not be a secret."""
 
 
+class Baseline(ApiModel):
+    """The version that serves today. Its other settings are those of `model`."""
+
+    version: Annotated[str, Field(max_length=63, pattern=_VERSION)]
+    """Your name for this version."""
+    url: Annotated[str, Field(max_length=512, pattern=_URL)] | None = None
+    """Its base URL, if `model` has a `url`."""
+    image: Annotated[str, Field(max_length=512, pattern=_IMAGE)] | None = None
+    """Its image, if `model` has an `image`."""
+    server_path: UrlPath | None = None
+    """Its path for predictions, if that differs from `request.path`."""
+
+
 class Server(ApiModel):
     """Everything that identifies one version of such a model."""
 

@@ -14,7 +14,6 @@ from sluice_core.api.access import Access
 from sluice_core.api.autoscaling import Autoscaling
 from sluice_core.api.backends import BackendType
 from sluice_core.api.base import ApiModel
-from sluice_core.api.baseline import Baseline
 from sluice_core.api.compatibility import Compatibility
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.gate import (
@@ -38,7 +37,7 @@ from sluice_core.api.outputs import Outputs
 from sluice_core.api.recording import Recording
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
-from sluice_core.api.server import Server, ServerRequest, get_model_uri, is_server_uri
+from sluice_core.api.server import Baseline, Server, ServerRequest, get_model_uri, is_server_uri
 from sluice_core.api.stream import Stream
 
 __all__ = [

@@ -93,6 +93,23 @@ SERVER = (
         message="a path with //, /./ or /../ matches no request; remove these parts",
     ),
     _MODEL.build(
+        name="baseline-is-like-the-model",
+        at="spec.model",
+        cel="!has(self.baseline) || (has(self.baseline.url) == has(self.url)"
+        " && has(self.baseline.image) == has(self.image)"
+        " && (has(self.url) || has(self.image) || !has(self.baseline.serverPath)))",
+        holds=lambda one, _: (
+            not one.baseline
+            or (
+                (bool(one.baseline.url), bool(one.baseline.image))
+                == (bool(one.url), bool(one.image))
+                and (one.is_relayed or not one.baseline.server_path)
+            )
+        ),
+        message="baseline has another kind of address than the model; set url in both, image in"
+        " both, or only version",
+    ),
+    _MODEL.build(
         name="server-digest-is-verifiable",
         at="spec.model",
         cel="!has(self.version) || self.digest == ''"
