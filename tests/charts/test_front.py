@@ -274,6 +274,7 @@ def test_the_mlflow_client_works_only_with_a_token(
         f"{MODELS}/v2/models/churn/infer",
         f"{MODELS}/v2/models/churn/invocations",
         f"{MODELS}/v2/models/churn/openapi.json",
+        f"{MODELS}/v2/models/churn/server/predict",
         f"{MODELS}/v1/models/churn:predict",
         f"{MODELS}/v2/models/churn",
     ],

@@ -114,8 +114,8 @@ static_resources:
   request_headers_to_remove: [authorization, cookie, origin, x-sluice-id-token]
   {{- end }}
 {{- else }}
-{{- /* Envoy limits the size of a regular expression, so the prediction paths need two routes. */}}
-{{- $modelPaths := list `/v2/models/[\w.-]+(/versions/[\w.-]+)?(/infer|/ready)?` `/v2/models/[\w-]+/(invocations|openapi\.json)|/v1/models/[\w-]+:predict` }}
+{{- /* Envoy limits the size of a regular expression, so the prediction paths need several routes. */}}
+{{- $modelPaths := list `/v2/models/[\w.-]+(/versions/[\w.-]+)?(/infer|/ready)?` `/v2/models/[\w-]+/(invocations|openapi\.json)|/v1/models/[\w-]+:predict` `/v2/models/[\w-]+/server(/.*)?` }}
 {{- range $paths := eq $name "ledger" | ternary (list (join "|" $front.ledgerPaths)) $modelPaths | compact }}
 - name: {{ $name }}
   match: {safe_regex: {regex: {{ toJson $paths }}}}
@@ -123,7 +123,7 @@ static_resources:
   typed_per_filter_config: {{ toJson $noLogin }}
 {{- end }}
 - match: {prefix: /}
-  {{- $why := eq $name "ledger" | ternary "this path is not in front.ledgerPaths" "only /v2/models/NAME, its /infer, /invocations, /openapi.json and /ready endpoints, and /v1/models/NAME:predict are exposed" }}
+  {{- $why := eq $name "ledger" | ternary "this path is not in front.ledgerPaths" "only /v2/models/NAME, its /infer, /invocations, /server, /openapi.json and /ready endpoints, and /v1/models/NAME:predict are exposed" }}
   {{- include "front.refuse" (list 404 $why $noLogin) | nindent 2 }}
 {{- end }}
 {{- end }}

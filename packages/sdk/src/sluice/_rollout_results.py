@@ -51,6 +51,8 @@ class RolloutStatus:
         overturned: How labels that arrived after the last promotion contradict it, or None.
         backtest: The result of the latest candidate's backtest, or None.
         routes: How a waiting rollout can reach a verdict, fastest first.
+        base_url: The URL for the clients of your own server, or None for a package. In a cluster,
+            it is a path on the gateway.
     """
 
     name: str
@@ -64,6 +66,7 @@ class RolloutStatus:
     overturned: str | None = field(default=None, repr=False)
     backtest: str | None = field(default=None, repr=False)
     routes: tuple[str, ...] = field(default=(), repr=False)
+    base_url: str | None = field(default=None, repr=False)
 
     def _repr_html_(self) -> str:
         fields = {"phase": self.phase, "message": self.message, "stable": self.stable or "none"}
@@ -107,6 +110,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
             for one in view.get("gates", ())
         ),
         details=view,
+        base_url=view.get("baseUrl"),
         backtest=render_stored(view["backtest"]["message"]) if "backtest" in view else None,
         routes=tuple(render_stored(format_route(one)) for one in view.get("routes", ())),
         overturned=render_stored(describe_overturned(dict(view))) or None,

@@ -33,6 +33,9 @@ UNREADY_LIMIT = timedelta(seconds=10)
 MAX_REJECTED = 50
 """Number of rejected revisions to keep, which limits the size of the status."""
 
+LATEST_FAILURE = "Its latest failure: "
+"""Precedes a relay's report in the cause of a rollback."""
+
 _REJECTING = frozenset({Outcome.ROLLED_BACK, Outcome.UNDONE})
 
 
@@ -100,7 +103,7 @@ def _add_problem(cause: str, status: Status, seen: Observation) -> str:
     problem = seen.serving.problems.get(status.judged_revision.name)
     if not (problem and isinstance(cause, Message)):
         return cause
-    return Message(cause.code, f"{cause}. Its latest failure: {problem}", **cause.params)
+    return Message(cause.code, f"{cause}. {LATEST_FAILURE}{problem}", **cause.params)
 
 
 def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:

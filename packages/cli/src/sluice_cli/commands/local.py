@@ -61,6 +61,7 @@ def up(
         return
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
+    _print_base_urls(Target(home=home))
 
 
 def down(home: HomeOption = HOME) -> None:
@@ -106,6 +107,7 @@ def apply(
             _print(f"{name} applied")
         deployments = [one.partition("/")[2] for one in names if one.startswith(DEPLOYMENT)]
         attach_to_deployments(target, deployments)
+        _print_base_urls(target, deployments)
         if deployments and not local.is_running(target.home):
             _print("Sluice is not running; start it with `sluice up`", "yellow")
         elif deployments and is_governed(open_rollouts(target), {}):
@@ -123,6 +125,13 @@ def delete(
     from sluice.services.installation.choice import choose_installation
 
     _print(choose_installation(target).delete(name))
+
+
+def _print_base_urls(target: Target, names: list[str] | None = None) -> None:
+    from sluice.services.installation.base_url import describe_base_urls
+
+    for line in describe_base_urls(target, names):
+        _print(line)
 
 
 def _print(text: str, style: str | None = None) -> None:

@@ -14,6 +14,7 @@ from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 
+from sluice.services.installation.base_url import find_base_url
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
@@ -187,6 +188,8 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
 
 
 def _add_routes(view: RolloutView, body: Object, target: Target) -> RolloutView:
+    if url := find_base_url(target, body):
+        view = view | {"baseUrl": url}
     routes = Snapshot(body=body, view=view).routes
     return view | {"routes": [one.to_dict(target) for one in routes]} if routes else view
 

@@ -10,7 +10,9 @@ from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
+from sluice_operator.rollout.rules.rollback import LATEST_FAILURE
 
+from sluice.services.installation.base_url import describe_base_url
 from sluice.services.rollouts.gate_line import (
     GateLine,
     describe_gate,
@@ -104,7 +106,7 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
         gates=gates,
         timeout=describe_timeout(timed, now),
         blockers=blockers,
-        notes=list(_list_notes(snapshot)),
+        notes=[*_describe_servers(snapshot), *_list_notes(snapshot)],
         action=choose_action(snapshot, gates, incidents),
         shortcuts=[NextAction(one.text, one.words) for one in snapshot.routes if one.is_shortcut],
     )
@@ -241,6 +243,8 @@ def _describe_ending(
         yield f"{model} {verb}{cause}."
         if code not in _REPLACED:
             yield name_models(snapshot.view, ending["cause"])
+        elif problem := ending["cause"].partition(LATEST_FAILURE)[2]:
+            yield LATEST_FAILURE + problem
     yield describe_exposure(ending["peakWeight"])
 
 
@@ -270,6 +274,18 @@ def _list_blockers(snapshot: Snapshot) -> Iterator[str]:
         yield from (
             f"unmet: {one['name']}: {one['message']}" for one in view["governance"]["unmet"]
         )
+
+
+def _describe_servers(snapshot: Snapshot) -> Iterator[str]:
+    """Yield the base URL of the user's own servers, and what their relays report."""
+    view = snapshot.view
+    if "baseUrl" not in view or view["phase"] == STOPPED:
+        return
+    yield describe_base_url(view["baseUrl"])
+    for one in snapshot.body["status"].get("serving", ()):
+        if one.get("message", "") not in view["message"]:
+            state = "failed a recent request" if one["ready"] else "is not ready"
+            yield f"{name_models(view, one['name'])} {state}: {one['message']}"
 
 
 def _list_notes(snapshot: Snapshot) -> Iterator[str]:
