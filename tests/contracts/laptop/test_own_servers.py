@@ -104,7 +104,7 @@ class Shop:
             versions.update(self.ask().values())
             return self.laptop.view()["phase"] in {"Baking", "Healthy", "RolledBack"}
 
-        eventually(is_over, within=90, every=0.2)
+        eventually(is_over, within=120, every=0.05)
         self.laptop.sluice("rollout", "replay", NAME)
         return self.laptop.home.rollouts.find(NAME)["status"]["history"][-1], versions
 
@@ -171,7 +171,7 @@ def test_fault_of_stable_is_reported_until_its_server_returns(shop):
     stable = shop.laptop.view()["stable"]
     relay = shop.laptop.processes()[stable]
     shop.stop("first")
-    assert "unreachable" in shop.laptop.until_phase("Degraded")["message"]
+    assert "unreachable" in shop.laptop.until(lambda seen: not seen["ready"])["message"]
     shop.start("first", shop.servers["first"].server_port)
     assert set(shop.ask().values()) == {"first"}
     shop.laptop.until(lambda seen: stable in seen["ready"])

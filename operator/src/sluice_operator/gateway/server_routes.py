@@ -54,7 +54,7 @@ def read_paths(status: Mapping[str, Any], routes: Routes) -> ServerPaths | None:
     """Return the paths that match the routes, from the stored status of a ModelDeployment."""
     revisions = (status.get(role) or {} for role in ("stable", "candidate", "previous"))
     requests = {
-        one["name"]: ServerRequest.model_validate(one["server"].get("request", {}))
+        one["name"]: ServerRequest.model_validate(one["server"].get("request", {}), extra="ignore")
         for one in revisions
         if "server" in one
     }
