@@ -193,7 +193,8 @@ def test_every_python_name_and_keyword_argument_exists():
 
 @pytest.mark.slow
 def test_an_argument_without_its_function_exists():
-    owners = (sluice, sluice.Client, sluice.Rollout, sluice.Model, sluice_client.Predictor)
+    owners = [sluice, sluice.Client, sluice.Rollout, sluice.Model, sluice.Server]
+    owners += [sluice_client.Predictor, sluice_client.PredictionLogger]
     functions = [
         one for owner in owners for _, one in inspect.getmembers(owner, inspect.isfunction)
     ]
