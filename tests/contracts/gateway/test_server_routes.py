@@ -309,6 +309,7 @@ def test_clients_get_the_servers_own_errors(send):
         response, _ = send("rescued", "/invocations", x_sluice_route="rescued-stab", stable=given)
         assert (response.status_code, response.text) == (int(given[-3:]), "stable")
         assert "x-sluice-status" not in response.headers
+        assert response.headers["server"].startswith(Relay.server_version)
 
 
 def test_a_fallback_keeps_all_headers_of_the_request_and_the_response(send):

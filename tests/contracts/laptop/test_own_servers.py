@@ -69,7 +69,7 @@ class Shop:
         model = {"url": url, "version": version, "secretName": version, "allowMirroring": True}
         model["request"] = {
             "example": '{"n": 0}',
-            "timeoutSeconds": {"hanging": 2, "equal": 5}.get(version, 15),
+            "timeoutSeconds": 2 if version == "hanging" else 15,
         }
         model["response"] = {"prediction": "odd", "classes": ["0", "1"]}
         spec = {
