@@ -8,10 +8,10 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 
 import pandas as pd
 import pytest
-from sluice_ledger.batch import digest_user
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import iterate_inputs
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -99,7 +99,9 @@ def test_request_and_response_are_unchanged(relay, server):
 def test_prediction_is_recorded_under_the_id_that_the_caller_learns(relay, server):
     server.script = respond(GOOD, 200, "X-Request-Id: theirs")
     relay.predict(x_request_id="tester", x_sluice_fallback="preview")
-    headers = relay.predict(ROW | {"order": 17}, x_sluice_mirror="1").headers
+    copy = {"x_sluice_mirror": "1", "x_forwarded_for": "caller,gateway"}
+    headers = relay.predict(ROW | {"order": 17}, **copy).headers
+    assert server.received[-1].headers["x-forwarded-for"] == "caller"
     assert (headers["x-request-id"], headers["x-sluice-request-id"]) == ("theirs", "17")
     (one,) = eventually(lambda: read_predictions(relay, "17"), within=20)
     assert (one.prediction, one.confidence, one.mirrored) == ("1", 0.75, True)
@@ -229,6 +231,15 @@ def test_large_bodies_beyond_the_memory_budget_wait_for_their_turn(relay, server
         assert {one.status_code for one in sent} == {200}
 
 
+def test_copy_does_not_wait_long_for_the_memory_that_a_hanging_server_holds(relay, server):
+    server.script, body = [], b" " * LIMIT
+    headers = {"x-sluice-mirror": "1", "x-sluice-deadline": str(1000 * (time.time() + 4))}
+    post = partial(relay.client.post, content=body, headers=headers)
+    with ThreadPoolExecutor(48) as pool:
+        assert 503 in {one.status_code for one in pool.map(post, [f"{BASE}/predict"] * 48)}
+    assert relay.metric("sluice_relay_failures_total", code="UpstreamBacklog") > 0
+
+
 def test_relay_waits_for_a_readable_response_and_reports_a_later_outage(tmp_path):
     (port,) = free_ports(1)
     relay = build_relay(tmp_path, f"http://127.0.0.1:{port}", request=EXAMPLE).start()
@@ -286,7 +297,7 @@ def test_secret_supplies_the_ca_and_a_token_that_is_rotated_but_never_shown(tmp_
             relay.wait_ready().predict(authorization="the caller's")
             assert server.received[0].headers.get_all("authorization") == ["Bearer first-token"]
             assert "UnlistedClass" in relay.read("problem")
-            server.script = respond(GOOD + b" " * LIMIT, 200, "Connection: close") + [None]
+            server.script = [*respond(GOOD + b" " * LIMIT, 200, "Connection: close"), None]
             assert relay.predict().status_code == 200
             server.script = respond(b"", 401)
             assert relay.predict().status_code == 502

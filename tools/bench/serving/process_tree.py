@@ -15,7 +15,7 @@ START_SECONDS = 300
 
 
 class ProcessTree:
-    """Runs a command that takes `--port` or listens on `port`, for the duration of a `with` block."""
+    """Runs a command that takes `--port` or listens on `port`, during a `with` block."""
 
     def __init__(self, *command: object, path: str = "/{}", port: int = 0) -> None:
         """`path` is the prediction endpoint, with a placeholder for the model."""

@@ -5,7 +5,7 @@ import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from http import HTTPStatus
 from urllib.parse import unquote_to_bytes
 
@@ -25,7 +25,7 @@ from sluice_serving.http_response import JSON, Receive, Scope, Send
 from sluice_serving.interpreter import release_memory
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
-from sluice_serving.middleware import MAX_SHARED_BYTES
+from sluice_serving.middleware import MAX_SHARED_BYTES, MAX_TINY_BYTES
 from sluice_serving.model_service import check_request_id
 from sluice_serving.relay.model import REJECTIONS, RESPONSES, SUCCESSES, RelayedModel
 from sluice_serving.relay.service import RelayService
@@ -97,6 +97,11 @@ class RelayApp(ModelApp):
                 reply = _describe_failure(error)
             await _send_reply(send, reply, is_head=scope["method"] == "HEAD")
 
+    @override
+    async def export_metrics(self, scope: Scope, receive: Receive, send: Send) -> None:
+        self._model.backlog.flush()
+        await super().export_metrics(scope, receive, send)
+
     async def _answer(
         self, scope: Scope, receive: Receive, path: bytes, received: Share, returned: Share
     ) -> Reply:
@@ -124,7 +129,7 @@ class RelayApp(ModelApp):
             if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
                 problem = "has too many large requests in progress"
                 relay.problems.count_failure(UpstreamError(problem, code="UpstreamBacklog"))
-                relay.metrics.count(Outcome.FAILED, 0)
+                relay.count(Outcome.FAILED, 0)
             raise
         if method == "POST" and path == self._path:
             return await self._predict(relay, own, query, headers, body, returned)
@@ -163,10 +168,8 @@ class RelayApp(ModelApp):
             status = reply.status
         finally:
             self._metrics.end_request("POST", _TEMPLATE, status, began)
-            seconds = time.perf_counter() - began
-            relay.metrics.busy_seconds.inc(seconds)
-            if not identity.fallback:
-                relay.metrics.count(_find_outcome(status), seconds)
+            outcome = None if identity.fallback else _find_outcome(status)
+            self._model.backlog.add(partial(relay.count, outcome, time.perf_counter() - began))
         if failure and not identity.fallback:
             relay.problems.count_failure(failure)
         if self._is_traced:
@@ -222,17 +225,22 @@ class RelayApp(ModelApp):
         body: bytes,
         reply: Reply,
     ) -> UpstreamError | None:
-        def record(most: int) -> UpstreamError | None:
+        def record(most: int, *, is_tiny: bool = False) -> UpstreamError | None:
             try:
-                relay.record(identity, headers, body, reply, most)
+                task = relay.read(identity, headers, body, reply, most)
             except UpstreamError as error:  # its traceback would keep the parsed bodies in memory
                 plain = UpstreamError(str(error), code=error.code)
                 return self._model.hide_credentials(plain, reply)
+            if is_tiny:
+                self._model.backlog.add(task)
+            else:
+                task()
             return None
 
         if (size := len(body) + len(reply.body)) <= MAX_SMALL_BYTES:
             with suppress(BodyTooLargeError):
-                return record(min(MAX_SMALL_BYTES, relay.limit))
+                is_tiny = size <= MAX_TINY_BYTES and b"content-encoding" not in headers
+                return record(min(MAX_SMALL_BYTES, relay.limit), is_tiny=is_tiny)
         loop = asyncio.get_running_loop()
         failure = await loop.run_in_executor(self._parsing, record, relay.limit)
         if size > MAX_SHARED_BYTES:

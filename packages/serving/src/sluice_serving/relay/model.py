@@ -17,6 +17,7 @@ from sluice_serving.http_response import JSON
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import INTERFACES
+from sluice_serving.relay.backlog import Backlog
 from sluice_serving.relay.credentials import Credentials, read_credentials
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
@@ -48,6 +49,7 @@ class RelayedModel(ServedModel):
         self.base_path = f"/v2/models/{wanted.name}/server"
         self.server_path = (self.server.request.server_path or self.server.request.path).encode()
         self.relay: RelayService | None = None
+        self.backlog = Backlog()
         self._has_sample = "uri" in given.model_fields_set and bool(given.uri)
         self._secret = folder / given.credentials if given.credentials else None
         self._interface = ""
@@ -86,6 +88,7 @@ class RelayedModel(ServedModel):
     @override
     async def unload(self) -> None:
         await super().unload()
+        self.backlog.flush()
         if self.relay is not None:
             self.upstream.close_idle(0)
             await asyncio.to_thread(self.relay.close)

@@ -3,9 +3,10 @@
 import hashlib
 import json
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,8 +29,8 @@ from sluice_serving.errors import HttpError, RejectedRequestError, SettingsError
 from sluice_serving.http_body import MAX_SMALL_BYTES, BodyTooLargeError, decompress
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.json_rows import NamedColumns, RecordRows
-from sluice_serving.limits import read_body_limit
-from sluice_serving.metrics import RequestMetrics, register_histogram
+from sluice_serving.limits import check_values, read_body_limit
+from sluice_serving.metrics import Outcome, RequestMetrics, register_histogram
 from sluice_serving.model_service import check_request_id
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
@@ -59,7 +60,11 @@ class _Request:
     """What could be read from a request."""
 
     rows: RecordRows | NamedColumns
+    size: int
     counts: Collection[int] = ()
+    """The numbers of predictions that would fit it."""
+    selected: Any = None
+    """What `request.rows` has selected."""
     columns: Columns | None = None
     request_id: str = ""
     problem: str = ""
@@ -85,7 +90,7 @@ class RelayService:
         self._rows = Expression("request.rows", request.rows) if request.rows else None
         self._id = Expression("request.id", request.id) if request.id else None
         self.package = package = build_package(server, reader, sample)
-        self.metrics = RequestMetrics(settings.deployment, settings.revision)
+        self._metrics = RequestMetrics(settings.deployment, settings.revision)
         self.problems = Problems(settings, server.url)
         self.limit = read_body_limit()
         self._names = [one.name for one in package.contract.input.columns] if sample else []
@@ -111,15 +116,15 @@ class RelayService:
         for recorder in self._recorders or ():
             recorder.start()
 
-    def record(
+    def read(
         self,
         identity: RequestIdentity,
         headers: Mapping[bytes, bytes],
         body: bytes,
         reply: Reply,
         most: int,
-    ) -> None:
-        """Record the predictions of a successful response, and set the ID that they have.
+    ) -> Callable[[], None]:
+        """Read a successful response, set the request's ID, and return a task that records it.
 
         Raises:
             BodyTooLargeError: A decompressed body exceeds `most`, which is less than `limit`.
@@ -128,14 +133,13 @@ class RelayService:
         request = self._read_request(body, headers, most)
         answer = self._read_response(reply, request.counts, most)[1]
         identity.request_id = request.request_id or identity.request_id
-        if identity.fallback or not answer.predictions:
-            return
-        if request.columns is not None:
-            self._histogram.add(request.columns, copy=False)
-        if self._recorders:
-            self._record(identity, request, answer, *self._recorders)
-        if request.problem:
-            self.problems.count_unreadable_request(request.problem)
+        return partial(self._record, identity, request, answer, time.time())
+
+    def count(self, outcome: Outcome | None, seconds: float) -> None:
+        """Count a request. That of a tester or a fallback has no outcome."""
+        self._metrics.busy_seconds.inc(seconds)
+        if outcome:
+            self._metrics.count(outcome, seconds)
 
     def describe_example(self, body: bytes, reply: Reply) -> dict[str, Any]:
         """Return the form of the response to `request.example`, for comparing revisions.
@@ -163,6 +167,7 @@ class RelayService:
 
     def _check_example(self, body: bytes) -> None:
         request = self._read_request(body, {}, self.limit)
+        self._read_rows(request)
         problem = request.problem or ("" if request.counts else "it is not JSON")
         values = (one for name in self._names for one in request.rows.read_column(name))
         if self._names and not problem and all(one is None for one in values):
@@ -170,7 +175,8 @@ class RelayService:
         if problem:
             raise SettingsError(f"request.example is unreadable: {problem}", code="InvalidSettings")
 
-    def _parse(self, body: bytes, headers: Mapping[bytes, bytes], most: int) -> Any:
+    def _parse(self, body: bytes, headers: Mapping[bytes, bytes], most: int) -> tuple[Any, int]:
+        """Return a body's JSON and its size after decompression."""
         if encoding := headers.get(b"content-encoding"):
             try:
                 body = decompress(body, encoding.decode("latin-1"), most)
@@ -182,13 +188,13 @@ class RelayService:
             except HttpError:
                 problem = "the body's content encoding is not valid gzip or deflate"
                 raise UnreadableBodyError(problem, code="InvalidUpstreamResponse") from None
-        return parse_document(body, headers)
+        return parse_document(body, headers), len(body)
 
     def _read_response(
         self, reply: Reply, counts: Collection[int], most: int
     ) -> tuple[Any, Predictions]:
         try:
-            document = self._parse(reply.body, dict(reply.headers), most)
+            document, _ = self._parse(reply.body, dict(reply.headers), most)
             return document, self._reader.read(document, counts)
         except UnreadableBodyError as error:
             is_guess = error.code == "WrongPredictionCount" and self._rows is None
@@ -197,55 +203,69 @@ class RelayService:
             raise UpstreamError(problem, hint=hint, code=error.code) from None
 
     def _read_request(self, body: bytes, headers: Mapping[bytes, bytes], most: int) -> _Request:
-        request = _Request(_NO_ROWS)
+        request = _Request(_NO_ROWS, len(body))
         try:
-            document = self._parse(body, headers, most)
+            document, request.size = self._parse(body, headers, most)
             if self._id:
                 _read_id(request, self._id, document)
             if self._rows:
-                self._read_rows(request, self._rows.select(document), len(body))
+                request.selected = self._rows.select(document)
+                request.counts = (count_rows(request.selected, len(self._names)),)
             else:
                 request.counts = guess_row_counts(document) | self._fixed_rows
         except UnreadableBodyError as error:
             request.problem = str(error) if self._rows or self._id else ""
-        except RejectedRequestError as error:
-            request.unfit = tuple(one.field for one in error.problems if one.field in self._names)
-            request.problem = f"its rows do not fit the sample in {format_names(request.unfit)}"
         return request
 
-    def _read_rows(self, request: _Request, found: Any, size: int) -> None:
-        count = count_rows(found, len(self._names))
-        request.counts = (count,)
-        try:
-            rows = read_rows(found, self._names)
-        except UnreadableBodyError:
-            if self._names:
-                raise
+    def _read_rows(self, request: _Request) -> None:
+        if request.selected is None:
             return
-        request.rows = RecordRows(rows) if isinstance(rows, list) else NamedColumns(rows)
-        if self._names and size > count * MAX_SMALL_BYTES:  # the recorders limit rows, not bytes
+        try:
+            check_values(max(request.counts) * len(self._names))
+            rows = read_rows(request.selected, self._names)
+            request.rows = RecordRows(rows) if isinstance(rows, list) else NamedColumns(rows)
+            if self._names:
+                self._parse_columns(request)
+        except UnreadableBodyError as error:
+            request.problem = str(error) if self._names else request.problem
+        except RejectedRequestError as error:
+            request.unfit = tuple(one.field for one in error.problems if one.field in self._names)
+            where = format_names(request.unfit) or error.problems[0].code
+            request.problem = f"its rows do not fit the sample ({where})"
+
+    def _parse_columns(self, request: _Request) -> None:
+        columns, (count,) = self._parser.parse_columns(request.rows), request.counts
+        if request.size > count * MAX_SMALL_BYTES:  # the recorders limit rows, not bytes
             request.problem = f"its rows have more than {MAX_SMALL_BYTES} bytes each"
-        elif self._names:
-            columns = self._parser.parse_columns(request.rows)
-            if len(columns[self._names[0]]) == count:
-                request.columns = columns
-            else:
-                request.problem = "its tensors do not match their shapes"
+        elif len(columns[self._names[0]]) != count:
+            request.problem = "its tensors do not match their shapes"
+        else:
+            request.columns = columns
 
     def _record(
-        self,
-        identity: RequestIdentity,
-        request: _Request,
-        answer: Predictions,
-        recorder: PredictionRecorder,
-        traffic: TrafficRecorder,
+        self, identity: RequestIdentity, request: _Request, answer: Predictions, at: float
     ) -> None:
+        if identity.fallback or not answer.predictions:
+            return
+        self._read_rows(request)
+        if request.columns is not None:
+            self._histogram.add(request.columns, copy=False)
+        self._store(identity, request, answer, at)
+        if request.problem:
+            self.problems.count_unreadable_request(request.problem)
+
+    def _store(
+        self, identity: RequestIdentity, request: _Request, answer: Predictions, at: float
+    ) -> None:
+        if self._recorders is None:
+            return
+        recorder, traffic = self._recorders
         rows, columns = len(answer.predictions), request.columns
         mirrored = identity.mirrored or self._settings.mirrored
         # Without columns, the tagger reads the values as they were sent.
         tags = self._tagger.tag(request.rows, {"": np.empty(rows)} if columns is None else columns)
         answered = AnsweredRequest(
-            *(identity.request_id, mirrored, answer, time.time(), tags),
+            *(identity.request_id, mirrored, answer, at, tags),
             subject=identity.subject,
             row_subjects=self._find_subjects(identity, request, rows),
         )
@@ -255,7 +275,7 @@ class RelayService:
         if columns is not None:
             traffic.record(answered, columns, None, traffic.inputs.read_extras(request.rows))
         elif self._names:
-            traffic.record_refusal(rows, request.unfit, answered.at)
+            traffic.record_refusal(rows, request.unfit, at)
         else:
             traffic.record(answered, {})
 

@@ -92,15 +92,13 @@ class Upstream:
         start = b"%b %b%b HTTP/1.1\r\n" % (method.encode(), self._base, target)
         began = time.monotonic()
         link = self._take_idle(began) or await self._connect(min(seconds, CONNECT_SECONDS))
-        timer = link.loop.call_later(began + seconds - time.monotonic(), link.time_out, seconds)
+        link.set_timeout(began, seconds)
         try:
             link.start(b"".join((start, self._own_lines, *lines, b"\r\n")), body)
             reply = await link.read(share)
         except BaseException:
             link.transport.abort()
             raise
-        finally:
-            timer.cancel()
         self.answered_at = time.monotonic()
         # After an exception, uvicorn closes the connection without announcing it.
         if link.is_reusable and reply.status not in _ERRORS:
@@ -166,21 +164,23 @@ class _Connection(asyncio.Protocol):
     """Reading pauses here, because a paused TLS transport loses data when the server closes."""
 
     def __init__(self, limit: int) -> None:
-        self.loop = asyncio.get_running_loop()
+        self._loop = asyncio.get_running_loop()
         self.is_reusable = False
         self._limit = limit
+        self._timer: asyncio.TimerHandle | None = None
+        self._began = self._seconds = 0.0
         self._parser = httptools.HttpResponseParser(self)
         self._is_done, self._is_head = True, False
         self._error: UpstreamError | None = None
-        self._progress: asyncio.Future[None] = self.loop.create_future()
+        self._progress: asyncio.Future[None] = self._loop.create_future()
         self._headers: Headers = []
         self._parts: list[bytes] = []
         self._status = self._size = self._granted = self._overhead = 0
 
     async def open(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-        await self.loop.create_connection(lambda: self, host, port)
+        await self._loop.create_connection(lambda: self, host, port)
         if tls:
-            secured = await self.loop.start_tls(self._socket, self, tls, server_hostname=host)
+            secured = await self._loop.start_tls(self._socket, self, tls, server_hostname=host)
             if secured is None:
                 raise ConnectionResetError
             self.transport = secured
@@ -191,13 +191,15 @@ class _Connection(asyncio.Protocol):
         self._is_head = head.startswith(b"HEAD ")
         if self.transport.is_closing():
             self.connection_lost(None)
+        elif len(body) <= MAX_SMALL_BYTES:
+            self.transport.write(head + body)
         else:
             self.transport.writelines((head, body))
 
     async def read(self, share: Share) -> Reply:
         try:
             while not self._is_done:
-                self._progress = self.loop.create_future()
+                self._progress = self._loop.create_future()
                 await self._progress
                 await self._grant(share)
             if self._error:
@@ -213,9 +215,27 @@ class _Connection(asyncio.Protocol):
             if not self._socket.is_closing():
                 self._socket.resume_reading()
 
-    def time_out(self, seconds: float) -> None:
-        action = "was still streaming its response" if self._status else "had not responded"
-        self._fail(f"{action} after {seconds:.3g} s", code="UpstreamTimeout")
+    def set_timeout(self, began: float, seconds: float) -> None:
+        """Keep an earlier timer, which is much cheaper than one for each request."""
+        is_sooner = began + seconds < self._began + self._seconds
+        self._began, self._seconds = began, seconds
+        if self._timer is None or is_sooner:
+            self._stop_timer()
+            self._timer = self._loop.call_later(began + seconds - time.monotonic(), self._check_time)
+
+    def _check_time(self) -> None:
+        self._timer = None
+        if self._is_done:
+            return
+        if time.monotonic() < self._began + self._seconds:
+            self.set_timeout(self._began, self._seconds)
+        else:
+            action = "was still streaming its response" if self._status else "had not responded"
+            self._fail(f"{action} after {self._seconds:.3g} s", code="UpstreamTimeout")
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
     @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -236,6 +256,7 @@ class _Connection(asyncio.Protocol):
 
     @override
     def connection_lost(self, exc: Exception | None) -> None:
+        self._stop_timer()
         ends_here = {b"content-length", b"transfer-encoding"}.isdisjoint(dict(self._headers))
         if self._status and ends_here and exc is None:
             self._finish()
