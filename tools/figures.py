@@ -153,6 +153,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "tools/bench/engine/weight_change.py": ("bench/engine.json", weight_change),
     "tools/bench/serving/recording.py": ("bench/recording.json", claims),
     "tools/bench/serving/peers.py": ("bench/peers.json", claims),
+    "tools/bench/serving/relay.py": ("bench/relay.json", claims),
     "tools/bench/serving/large_requests.py": ("bench/large-requests.json", claims),
     "tools/bench/serving/overhead.py": ("bench/serving.json", claims),
     "tools/bench/serving/equality.py": ("bench/equality.json", claims),

@@ -1,7 +1,7 @@
 """Guardrails that every rollout gets in addition to the gates of its spec.
 
 They are added before a pass is recorded, so a replay finds them in the recorded spec and earlier
-records replay without them. No step waits for them.
+records replay without them. No step waits for them, except for a server's rejections.
 """
 
 from collections.abc import Collection, Iterator
@@ -9,7 +9,7 @@ from math import floor
 
 from sluice_core.api.defaults import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
-from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, Spec, StrategyType
+from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, Step, StrategyType
 from sluice_core.tally import ModelObjective
 
 from sluice_operator.rollout.gates import build_hypotheses
@@ -20,7 +20,7 @@ from sluice_operator.rollout.quality_guardrails import (
     list_quality_guardrails,
 )
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 __all__ = ["ALPHA", "CLASSIFICATION", "REGRESSION", "RESERVED_ALPHA", "add_builtin_gates"]
 
@@ -63,7 +63,35 @@ def add_builtin_gates(
     if status is not None and _would_lose_evidence(spec, status, wanted):
         return spec
     gates = (*_reserve_alpha(spec.gates), *wanted[: MAX_GATES - len(spec.gates)])
-    return spec.model_copy(update={"gates": gates})
+    whole = spec.model_copy(update={"gates": gates})
+    added = (one for one in gates[len(spec.gates) :] if one.metric is Metric.REJECTION_RATE)
+    rejections = next(added, None) if spec.model.is_relayed else None
+    return _await_rejections(whole, rejections) if rejections else whole
+
+
+def _await_rejections(spec: Spec, rejections: Gate) -> Spec:
+    """Add the gate to the first step that waits for a stricter limit on errors.
+
+    No contract shows what a server rejects, and no other gate sees those requests.
+    """
+    strict = {
+        one.name
+        for one in spec.gates
+        if (one.metric, one.comparison) == (Metric.ERROR_RATE, Comparison.ABSOLUTE)
+        and (one.margin or 0) <= (rejections.margin or 0)
+    }
+    steps = list(spec.strategy.steps)
+    for place, step in enumerate(steps):
+        if step.set_weight == ALL_TRAFFIC:  # stable has no requests to compare with
+            break
+        if step.analysis and strict.intersection(step.analysis.gates):
+            names = (*step.analysis.gates, rejections.name)
+            steps[place] = Step(analysis=step.analysis.model_copy(update={"gates": names}))
+            break
+    quick = rejections.model_copy(update={"confirm_bursts": False})
+    gates = tuple(quick if one is rejections else one for one in spec.gates)
+    strategy = spec.strategy.model_copy(update={"steps": tuple(steps)})
+    return spec.model_copy(update={"strategy": strategy, "gates": gates})
 
 
 def _would_lose_evidence(spec: Spec, status: Status, builtin: Collection[Gate]) -> bool:

@@ -2,8 +2,9 @@
 
 import pytest
 from sluice_core.api.defaults import apply_defaults
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_operator.evidence.comparison import compare_models
+from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.model_interface import ModelInterface
 
 MODEL = {"version": "2", "url": "http://b", "response": {"prediction": "y", "classes": ["0", "1"]}}
@@ -38,6 +39,12 @@ def test_own_steps_wait_for_the_error_rate(gates, awaited):
     whole = apply_defaults(build_spec(*gates))
     assert whole.strategy.steps[1].analysis.gates == awaited
     assert apply_defaults(Spec.model_validate(whole.to_dict())) == whole
+
+
+def test_a_server_must_prove_that_it_rejects_no_more_than_stable():
+    whole = add_builtin_gates(apply_defaults(build_spec(SLOW)), "", frozenset(Metric))
+    assert whole.strategy.steps[1].analysis.gates == ("slow", "slo", "rejections")
+    assert Spec.model_validate(whole.to_dict()) == whole  # required to replay its record
 
 
 @pytest.mark.parametrize(

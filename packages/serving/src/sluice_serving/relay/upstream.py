@@ -221,7 +221,9 @@ class _Connection(asyncio.Protocol):
         self._began, self._seconds = began, seconds
         if self._timer is None or is_sooner:
             self._stop_timer()
-            self._timer = self._loop.call_later(began + seconds - time.monotonic(), self._check_time)
+            self._timer = self._loop.call_later(
+                began + seconds - time.monotonic(), self._check_time
+            )
 
     def _check_time(self) -> None:
         self._timer = None
