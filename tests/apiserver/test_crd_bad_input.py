@@ -204,6 +204,7 @@ RELAYED = server(
             "path": "/predict",
             "serverPath": "/v2/predict",
             "otherPaths": ["/feedback"],
+            "id": "order",
             "example": "{}",
             "timeoutSeconds": 30,
             "id": "id",
