@@ -204,7 +204,6 @@ RELAYED = server(
             "path": "/predict",
             "serverPath": "/v2/predict",
             "otherPaths": ["/feedback"],
-            "id": "order",
             "example": "{}",
             "timeoutSeconds": 30,
             "id": "id",
