@@ -43,6 +43,10 @@ class ServerRequest(ApiModel):
     """JMESPath expression for the input rows of a request. With it, the number of predictions is
     checked. `sample` requires it.
     """
+    id: Expression | None = None
+    """JMESPath expression for a unique ID in each request, such as an order number, that labels
+    refer to. Default: the ID in the response header `x-sluice-request-id`.
+    """
     timeout_seconds: Annotated[int, Field(ge=1, le=240)] = 15
     """Time after which a request to the server fails with HTTP 504."""
 
