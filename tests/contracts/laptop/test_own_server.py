@@ -79,8 +79,8 @@ def test_a_worse_version_that_is_deployed_at_once_is_rolled_back(tmp_path, reque
             rollout.wait()
         with pytest.raises(sluice.InvalidInputError, match="/v2/models/churn/server"):
             client.predict("churn", TABLE[:1])
-        eventually(lambda: "has no baseline" in str(client.monitor("churn").details), within=90)
-        assert "etrain the" not in str(client.monitor("churn").details)
+        eventually(lambda: "has no baseline" in client.monitor("churn").signals.to_csv(), within=90)
+        assert "etrain the" not in client.monitor("churn").signals.to_csv()
 
 
 def test_a_pod_can_download_the_stored_sample(tmp_path, monkeypatch):

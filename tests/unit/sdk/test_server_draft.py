@@ -219,6 +219,12 @@ def test_a_sample_has_only_measured_baselines_and_no_personal_values(draft, pred
     assert not any(b"Secretville" in package.read(one) for one in package.manifest.files)
 
 
+def test_a_sample_stores_no_ids(draft):
+    draft(**SAMPLE | {"sample": TABLE.assign(town=TABLE["age"].map("key-{}".format))})
+    (profile,) = Path().rglob("profile.json")
+    assert "key-" not in profile.read_text()
+
+
 def test_an_image_takes_its_port_from_the_url(draft):
     old, new = (f"registry.invalid/churn@sha256:{one * 64}" for one in "01")
     model = draft(url="http://old.invalid:81/p", image=old, candidate=new, **AMOUNT).model

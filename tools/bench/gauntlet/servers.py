@@ -88,7 +88,7 @@ TRIALS = {
         _FASTAPI, options=f"{_YES}{_SAMPLE} --slices hhi", is_equal=True, batch=5
     ),
     "fastapi-canary": replace(
-        _FASTAPI, options=_FASTAPI.options.replace(_MIRROR, " --label-maturity 10s"), batch=1
+        _FASTAPI, options=_FASTAPI.options.replace(_MIRROR, " --label-maturity 10s"), batch=5
     ),
     "bentoml": Trial(
         "bentoml",

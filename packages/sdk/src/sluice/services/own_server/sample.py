@@ -79,10 +79,15 @@ class Sample:
         found = [one.column for one in table.features]
         self._columns = [_adapt(one, example[one.name]) for one in found if one.name in example]
         frame = table.read_other_inputs([*self._columns, *found[len(example) :]])
-        self._frame, self._texts = mark_personal(frame, self._columns), table.free_texts
+        texts = (one.name for one in self._columns if one.type is ColumnType.STRING)
+        keys = [name for name in texts if frame[name].nunique() > frame[name].count() / 2]
+        self._frame, self._texts = mark_personal(frame, self._columns), [*table.free_texts, *keys]
         inform(f"sample: {table.rows:,} rows with the inputs {format_names([*example])}")
         for warning in table.list_doubts():
             warn(warning)
+        if self._texts:
+            hidden = format_names([*dict.fromkeys(self._texts)])
+            inform(f"sample: only missing values are tracked for the IDs or texts in {hidden}")
         if table.rows < _FEW_ROWS:
             warn("the sample is small, so only large drift is detected; use a few thousand rows")
         if personal := [one.name for one in self._columns if one.personal]:
@@ -146,7 +151,9 @@ class Sample:
 
 def _read_example(given: Server, rows: Any, columns: Sequence[str]) -> dict[str, Any]:
     """Return the first row of the request, by the columns of the sample."""
-    inputs = [name for name in columns if name not in {given.target, given.predicted}]
+    inputs = [
+        name for name in columns if name not in {given.target, given.predicted, given.request_id}
+    ]
     found = None
     with suppress(UnreadableBodyError):
         found = read_rows(rows, given.features or (inputs if len(inputs) == 1 else ()))
@@ -167,7 +174,7 @@ def _read_example(given: Server, rows: Any, columns: Sequence[str]) -> dict[str,
             hint=Text("rename the columns, or correct {--rows} or {--features}"),
             code="UnknownColumn",
         )
-    if others := [name for name in row if name not in names]:
+    if others := [name for name in row if name not in {*names, given.request_id}]:
         warn(f"the sample has no input for {format_names(others)}, so drift there is not detected")
     return {name: row[name] for name in names}
 
