@@ -605,6 +605,15 @@ def test_rollout_init_writes_a_manifest_for_the_cluster(trained, tmp_path, acces
     assert trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, MODEL)
 
 
+def test_rollout_init_stores_the_sample_of_a_server_in_the_cluster(trained, registry, tmp_path):
+    pd.DataFrame({"x": range(600), "y": 0.5}).to_csv(tmp_path / "rows.csv", index=False)
+    server = "--url http://old.invalid/predict --request [[1]] --response [2] --objective amount"
+    succeed(trained, f"rollout init {MODEL} -n shop {server} --sample rows.csv --target y")
+    uri = str(load(tmp_path / f"{MODEL}.yaml").spec.model.sample)
+    assert list((registry.store.root / uri.removeprefix("s3://")).rglob("profile.json"))
+    succeed(trained, f"apply -f {MODEL}.yaml -n shop")
+
+
 @pytest.fixture
 def model(registry, tmp_path):
     """The second version of a local workspace, which has the package of the cluster's registry."""

@@ -58,6 +58,8 @@ class Trial:
     dataset: Dataset | None = INSURANCE
     is_equal: bool = False
     """Whether the candidate learned from other rows. Otherwise it has lost its first input."""
+    segment: str = ""
+    """If set, the candidate instead inverts its answer where this input is 2 or more."""
     batch: int = 10
 
 
@@ -86,6 +88,9 @@ TRIALS = {
     "fastapi": _FASTAPI,
     "fastapi-equal": replace(
         _FASTAPI, options=f"{_YES}{_SAMPLE} --slices hhi", is_equal=True, batch=5
+    ),
+    "fastapi-segment": replace(
+        _FASTAPI, options=f"{_YES}{_SAMPLE} --slices kidslt6", segment="kidslt6", batch=5
     ),
     "fastapi-canary": replace(
         _FASTAPI, options=_FASTAPI.options.replace(_MIRROR, " --label-maturity 10s"), batch=5
@@ -142,6 +147,8 @@ def prepare(trial: Trial, given: Namespace) -> tuple[pd.DataFrame, pd.DataFrame,
         model.fit(rows[names], rows["y"])
         weights, bias = model.coef_.ravel().tolist(), model.intercept_.item()
         models.append({"names": names, "weights": weights, "bias": bias})
+    if trial.segment:
+        models[1] = models[0] | {"segment": trial.segment}
     if trial.framework == "fastapi":
         first, live = (one.assign(y=one["y"].map({0: "no", 1: "yes"})) for one in (first, live))
     return first, live, models
@@ -166,7 +173,7 @@ class Run:
         self.client = sluice.Client(home=self.folder / ".sluice")
         self.sample, self.live, models = prepare(self.trial, given)
         self.urls = [self._start(f"v{number}", one) for number, one in enumerate(models, 1)]
-        self.requests = self.changed = 0
+        self.requests, self.changed, self.stable = 0, 0, ""
 
     def _start(self, version: str, model: Any) -> str:
         (folder := self.folder / version).mkdir(parents=True)
@@ -254,7 +261,9 @@ class Run:
         if trial.is_equal:
             is_right = (last["number"], last["outcome"]) == (2, "Promoted") and self._finds_drift()
         else:
-            is_right = last.get("code") == "GateHarm" and "Gate quality" in last["cause"]
+            is_right = last.get("code") == "GateHarm" and all(
+                one in last["cause"] for one in ("Gate quality", trial.segment)
+            )
         return {
             "outcome": last["outcome"] if last["number"] == 2 else "no verdict",
             "labels": labels,

@@ -20,7 +20,7 @@ _MESSAGES: Final = {
     "NoCalibration": "This needs the hold-out predictions of a model package",
 }
 _PHRASES: Final = {
-    REJECTED: "were served, but do not match model.sample",
+    REJECTED: "do not match model.sample",
     CYCLE_ADVICE: ": extend monitor.warmUp, or add the input to monitor.ignoreColumns",
     "are rejected as invalid": "do not match model.sample",
     " in training)": " in the sample)",
@@ -38,6 +38,9 @@ def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
     return replace(
         found,
         findings=tuple(_reword(one, has_sample=bool(server.sample)) for one in found.findings),
+        inputs=tuple(
+            one.model_copy(update={"message": _rephrase(one.message)}) for one in found.inputs
+        ),
         performance=found.performance and found.performance.model_copy(update=note),
     )
 
@@ -50,7 +53,10 @@ def _reword(one: Finding, *, has_sample: bool) -> Finding:
         (Signal.LABEL_SHIFT, "NoHoldout"),
     }:
         return replace(one, message=_MESSAGES["NoCalibration"])
-    message = _MESSAGES.get(one.reason, one.message)
+    return replace(one, message=_MESSAGES.get(one.reason) or _rephrase(one.message))
+
+
+def _rephrase(message: str) -> str:
     for phrase, own in _PHRASES.items():
         message = message.replace(phrase, own)
-    return replace(one, message=message)
+    return message

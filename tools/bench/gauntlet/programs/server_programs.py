@@ -40,7 +40,9 @@ def serve_fastapi(port):
     """Serve a class and its probability for each record."""
 
     async def predict(rows: list[dict]):
-        return [{"label": "yes" if p > 0.5 else "no", "probability": p} for p in _score(rows)]
+        is_inverted = [row.get(MODEL.get("segment"), 0) >= 2 for row in rows]
+        scores = abs(is_inverted - _score(rows))
+        return [{"label": "yes" if p > 0.5 else "no", "probability": p} for p in scores]
 
     _serve_function(port, predict)
 
