@@ -242,6 +242,12 @@ spec:
                         type: string
                         maxLength: 512
                         minLength: 1
+                      id:
+                        description: 'JMESPath expression for a unique ID in each request, such as an
+                          order number, that labels refer to. Default: the ID in the response header `x-sluice-request-id`.'
+                        type: string
+                        maxLength: 512
+                        minLength: 1
                       timeoutSeconds:
                         description: Time after which a request to the server fails with HTTP 504.
                         type: integer
@@ -2574,6 +2580,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -2779,6 +2792,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -2980,6 +3000,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -3177,6 +3204,13 @@ spec:
                           rows:
                             description: JMESPath expression for the input rows of a request. With it,
                               the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
                             type: string
                             maxLength: 512
                             minLength: 1
@@ -3942,6 +3976,13 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                id:
+                                  description: 'JMESPath expression for a unique ID in each request, such
+                                    as an order number, that labels refer to. Default: the ID in the response
+                                    header `x-sluice-request-id`.'
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
                                 timeoutSeconds:
                                   description: Time after which a request to the server fails with HTTP
                                     504.
@@ -4183,6 +4224,13 @@ spec:
                                 rows:
                                   description: JMESPath expression for the input rows of a request. With
                                     it, the number of predictions is checked. `sample` requires it.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                id:
+                                  description: 'JMESPath expression for a unique ID in each request, such
+                                    as an order number, that labels refer to. Default: the ID in the response
+                                    header `x-sluice-request-id`.'
                                   type: string
                                   maxLength: 512
                                   minLength: 1
@@ -4749,6 +4797,13 @@ spec:
                                     description: JMESPath expression for the input rows of a request.
                                       With it, the number of predictions is checked. `sample` requires
                                       it.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  id:
+                                    description: 'JMESPath expression for a unique ID in each request,
+                                      such as an order number, that labels refer to. Default: the ID in
+                                      the response header `x-sluice-request-id`.'
                                     type: string
                                     maxLength: 512
                                     minLength: 1

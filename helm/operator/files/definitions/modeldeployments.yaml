@@ -244,6 +244,12 @@ spec:
                         type: string
                         maxLength: 512
                         minLength: 1
+                      id:
+                        description: 'JMESPath expression for a unique ID in each request, such as an
+                          order number, that labels refer to. Default: the ID in the response header `x-sluice-request-id`.'
+                        type: string
+                        maxLength: 512
+                        minLength: 1
                       timeoutSeconds:
                         description: Time after which a request to the server fails with HTTP 504.
                         type: integer
@@ -2576,6 +2582,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -2781,6 +2794,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -2982,6 +3002,13 @@ spec:
                             type: string
                             maxLength: 512
                             minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
+                            type: string
+                            maxLength: 512
+                            minLength: 1
                           timeoutSeconds:
                             description: Time after which a request to the server fails with HTTP 504.
                             type: integer
@@ -3179,6 +3206,13 @@ spec:
                           rows:
                             description: JMESPath expression for the input rows of a request. With it,
                               the number of predictions is checked. `sample` requires it.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          id:
+                            description: 'JMESPath expression for a unique ID in each request, such as
+                              an order number, that labels refer to. Default: the ID in the response header
+                              `x-sluice-request-id`.'
                             type: string
                             maxLength: 512
                             minLength: 1
@@ -3944,6 +3978,13 @@ spec:
                                   type: string
                                   maxLength: 512
                                   minLength: 1
+                                id:
+                                  description: 'JMESPath expression for a unique ID in each request, such
+                                    as an order number, that labels refer to. Default: the ID in the response
+                                    header `x-sluice-request-id`.'
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
                                 timeoutSeconds:
                                   description: Time after which a request to the server fails with HTTP
                                     504.
@@ -4185,6 +4226,13 @@ spec:
                                 rows:
                                   description: JMESPath expression for the input rows of a request. With
                                     it, the number of predictions is checked. `sample` requires it.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                id:
+                                  description: 'JMESPath expression for a unique ID in each request, such
+                                    as an order number, that labels refer to. Default: the ID in the response
+                                    header `x-sluice-request-id`.'
                                   type: string
                                   maxLength: 512
                                   minLength: 1
@@ -4751,6 +4799,13 @@ spec:
                                     description: JMESPath expression for the input rows of a request.
                                       With it, the number of predictions is checked. `sample` requires
                                       it.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  id:
+                                    description: 'JMESPath expression for a unique ID in each request,
+                                      such as an order number, that labels refer to. Default: the ID in
+                                      the response header `x-sluice-request-id`.'
                                     type: string
                                     maxLength: 512
                                     minLength: 1
