@@ -33,6 +33,7 @@ from support.admission.objects import (
 from support.admission.schema_mutation import Mutation, fields, mutations, places, put, shape
 from support.kube.control_plane import ControlPlane
 from support.kube.sluice_kinds import Admission, install_kinds
+from support.log_only import SPLIT, build_manifest
 
 SCHEMA = build_schema(MODEL_DEPLOYMENT)["properties"]["spec"]
 MODEL = {
@@ -224,6 +225,7 @@ CONTAINED = server(
     }
 )
 GOOD = {
+    "logged": deployment() | {"spec": build_manifest(**SPLIT)["spec"]},
     "relayed": RELAYED,
     "contained": CONTAINED,
     "canary": CANARY,

@@ -34,6 +34,7 @@ TOKENS = {
     "reviewer": ["review", "label"],
     "training": ["review"],
     "all": ["write", "label", "read", "erase", "monitor", "review", "operate"],
+    "logger": ["log"],
     "auditor": ["audit"],
     "recorder": ["record"],
 }

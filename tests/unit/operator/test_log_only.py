@@ -7,10 +7,13 @@ import numpy as np
 import pytest
 from sluice_client import LogStats
 from sluice_core.api.load import parse
+from sluice_kube.resources import GOVERNANCE_POLICY
 from sluice_ledger.server import local
 from support.eventually import eventually
 from support.log_only import SPLIT, build_manifest, open_site
+from support.rollout.clearance import policy_body
 
+pytestmark = pytest.mark.slow
 CLAIMS = re.compile(r"promot|roll(ed|ing) ?back|traffic|router|serves all", re.IGNORECASE)
 
 
@@ -179,3 +182,22 @@ def test_deleted_deployment_accepts_no_logs(site):
     assert not site.home.deployments()
     url = f"{site.url}/v1/logs?deployment=fraud&version=1"
     assert httpx.post(url, json={"records": []}).status_code == 409
+
+
+def test_backend_type_cannot_change(site):
+    site.apply()
+    spec = {"model": {"uri": "models:/fraud/1"}, "strategy": {"type": "Canary"}}
+
+    site.home.apply(parse(build_manifest() | {"spec": spec}))
+
+    assert "delete" in str(site.run()["conditions"])
+
+
+def test_governance_policy_holds_the_recommendation(site):
+    site.apply()
+    site.home.objects.put(GOVERNANCE_POLICY, policy_body())
+    site.run()
+    status = site.shadow()
+
+    assert "GovernancePolicy" in status["message"]
+    assert status["phase"] != "Recommended"

@@ -229,7 +229,7 @@ class _LogEngine:
             loss=None if classes else "squared",
             error_cap=chosen.error_cap,
         )
-        return ModelInterface(inputs=(), classes=dict.fromkeys(classes), objective=objective)
+        return ModelInterface(inputs=None, classes=dict.fromkeys(classes), objective=objective)
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`."""

@@ -43,8 +43,10 @@ def show_conditions(
     for one in conditions:
         if one.type == "Reconciling":
             shown.append(replace(one, reason=show_phase(status, serving)))
-        elif one.reason == COMPATIBLE:
-            shown.append(replace(one, message="the declared classes are compatible"))
+        elif one.type == COMPATIBLE and one.status and one.reason != "DifferencesAccepted":
+            shown.append(
+                replace(one, reason=COMPATIBLE, message="the declared classes are compatible")
+            )
         elif one.type not in {"Ready", *_OF_SERVING}:
             shown.append(one)
     is_open = any(one.type == "Reconciling" and one.status for one in conditions)
@@ -60,6 +62,8 @@ def show_fields(shown: Plain, status: Status, serving: ServingStatus) -> Plain:
         checks = (one for one in shown["conditions"] if one["type"] == QUALITY_JUDGED)
         gaps = (one["message"] for one in checks if one["status"] != "True")
         message += "".join(f", but {one}" for one in gaps if one != message)
+    if (shown.get("governance") or {}).get("waiting"):
+        message += "; the new version is not evaluated until it meets the GovernancePolicy"
     traffic = {key: one for key, one in shown["traffic"].items() if key != "observedWeight"}
     return {
         "backend": "External",

@@ -10,7 +10,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.controller.health import MOST_DEPLOYMENTS
-from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase, show_log_outcome
 from sluice_core.types import Revision
 from typing_extensions import override
 
@@ -19,6 +19,7 @@ from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.settings import Settings, settings_shown
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key
+from sluice_operator.message import get_code
 from sluice_operator.rollout.status import Status
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
@@ -67,12 +68,14 @@ class Deployments(Collector):
         for key, state in islice(sorted(self.known().items()), MOST_DEPLOYMENTS):
             status = state.status
             phase.add_metric((*key, state.phase or status.shown_phase), 1)
-            wanted.add_metric(key, status.weight)
+            wanted.add_metric(key, 0 if status.is_external else status.weight)
             if state.observed_weight is not None:
                 observed.add_metric(key, state.observed_weight)
             if status.history:
                 last = status.history[-1]
-                ended.add_metric((*key, last.outcome.value), last.ended_at.timestamp())
+                logged = show_log_outcome(last.outcome.value, get_code(last.cause))
+                outcome = logged if status.is_external else last.outcome.value
+                ended.add_metric((*key, outcome), last.ended_at.timestamp())
             for name, gate in status.gates.items():
                 evidence = gate.deciding.evidence
                 gates.add_metric((*key, name, evidence.verdict.value), evidence.samples)

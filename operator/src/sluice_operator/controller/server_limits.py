@@ -22,7 +22,7 @@ def _list_unchecked(server: Server) -> Iterator[str]:
     if not server.image:
         yield "whether the model changes without a new model.version"
     if not server.is_relayed:
-        yield "errors, latency, inputs and segments"
+        yield "failures that are not logged, latency, inputs and segments"
         return
     if not server.sample:
         yield "input compatibility, segments and drift (set model.sample)"

@@ -32,7 +32,7 @@ def render_summary(
         *wrap(summary.outcome),
         *wrap(summary.blockers, "yellow"),
     ]
-    facts = wrap([*_list_revisions(view), *summary.notes])
+    facts = wrap([*(() if view.get("logOnly") else _list_revisions(view)), *summary.notes])
     advice = target and summary.action and format_action(target, summary.action, width)
     action = [Text(advice, "bold")] if advice else []
     for lead, one in zip(("Faster", "Or"), summary.shortcuts, strict=False):

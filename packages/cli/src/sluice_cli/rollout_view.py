@@ -29,6 +29,8 @@ PHASE_STYLES = {
     "Failed": "bold red",
     "Degraded": "bold red",
     "Stopped": "bold yellow",
+    "Recommended": "bold green",
+    "NotRecommended": "bold yellow",
     "Paused": "bold yellow",
 }
 _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "yellow"}
@@ -36,7 +38,8 @@ _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "ye
 
 def render_rollout(view: RolloutView) -> RenderableType:
     """Render the full view of one deployment."""
-    body: list[RenderableType] = [_format_headline(view), _traffic_table(view)]
+    body: list[RenderableType] = [_format_headline(view)]
+    body += [] if view.get("logOnly") else [_traffic_table(view)]
     if view["gates"]:
         body.append(_render_gates(view))
     if any("segments" in gate for gate in view["gates"]):

@@ -94,7 +94,7 @@ def _format_row(view: RolloutView, *, is_harmed: bool) -> Sequence[str]:
         view["name"],
         view["phase"] + (" (!)" if is_harmed else ""),
         f"{step['index'] + 1}/{step['total']} {step['title']}" if step else "",
-        f"{view['weight']}%" if view["candidate"] else "",
+        f"{view['weight']}%" if view["candidate"] and not view.get("logOnly") else "",
         *(view["modelNames"].get(view[role], "") for role in ("stable", "candidate")),
     )
 

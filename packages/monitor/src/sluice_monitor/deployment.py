@@ -6,9 +6,11 @@ from typing import Self
 
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_core.api.monitor import Monitor
+from sluice_core.api.server import Server
 from sluice_core.api.status import GovernanceStatus, ModelDeploymentStatus, RevisionStatus
 from sluice_core.governance.settings import read_serving_spec
 from sluice_core.model_name import format_model
+from sluice_core.phase import RECOMMENDED
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -47,6 +49,11 @@ class Deployment:
         """Parse a ModelDeployment that has passed admission."""
         status = ModelDeploymentStatus.model_validate(body.get("status") or {})
         stable = status.stable or RevisionStatus()
+        if status.phase == RECOMMENDED:  # the version that it replaces still serves
+            former = (
+                one.revision for one in reversed(status.history[:-1]) if one.outcome == "Promoted"
+            )
+            stable = next(former, stable)
         promotions = (
             attempt.ended_at
             for attempt in status.history
@@ -74,6 +81,12 @@ class Deployment:
     def model(self) -> str:
         """The name and version of the stable model. An earlier operator reports only its URI."""
         return self.stable.model or format_model(self.stable.uri)
+
+    @property
+    def logged(self) -> Server | None:
+        """The settings of the stable version in log-only mode."""
+        server = self.stable.server
+        return server if server and not server.is_relayed else None
 
     def build_object(self, kind: Kind, name: str, **spec: object) -> Plain:
         """Build an object that this deployment owns, so that Kubernetes deletes both together."""

@@ -9,6 +9,7 @@ from sluice_core.api.server import Server
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.drift_message import CYCLE_ADVICE, REJECTED
 from sluice_monitor.finding import Finding
+from sluice_monitor.logged import BASELINE_ROWS
 
 _DRAFT: Final = "draft the next version with --sample, --target and --predicted"
 _NO_SAMPLE: Final = (
@@ -28,16 +29,25 @@ _PHRASES: Final = {
     "hold-out rows": "sample rows",
     "the model package": "the sample",
 }
+_LOG_PHRASES: Final = {
+    "the model servers cannot reach": "the application's logs do not reach",
+    "on the hold-out": "in the first logs",
+    "hold-out": "baseline",
+    "the model package": "the first logs",
+}
 
 
 def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
-    """Return the assessment of a revision, reworded if it is a relayed server."""
-    if server is None or not server.is_relayed:
+    """Return the assessment of a revision, reworded if it is a server."""
+    if server is None:
         return found
     note = {"message": "No estimate: it needs the hold-out predictions of a model package."}
     return replace(
         found,
-        findings=tuple(_reword(one, has_sample=bool(server.sample)) for one in found.findings),
+        findings=tuple(
+            _reword(one, has_sample=bool(server.sample)) if server.is_relayed else _reword_logs(one)
+            for one in found.findings
+        ),
         inputs=tuple(
             one.model_copy(update={"message": _rephrase(one.message)}) for one in found.inputs
         ),
@@ -56,7 +66,18 @@ def _reword(one: Finding, *, has_sample: bool) -> Finding:
     return replace(one, message=_MESSAGES.get(one.reason) or _rephrase(one.message))
 
 
-def _rephrase(message: str) -> str:
-    for phrase, own in _PHRASES.items():
+def _rephrase(message: str, phrases: dict[str, str] = _PHRASES) -> str:
+    for phrase, own in phrases.items():
         message = message.replace(phrase, own)
     return message
+
+
+def _reword_logs(one: Finding) -> Finding:
+    if one.signal in {Signal.INPUT_DRIFT, Signal.REFUSED_ROWS, Signal.LABEL_SHIFT}:
+        return Finding(
+            signal=one.signal, alarm=None, reason="LogOnly", message="Not checked in log-only mode"
+        )
+    if noun := {"NoProfile": "predictions", "NoHoldout": "labels"}.get(one.reason):
+        message = f"The first {BASELINE_ROWS:,} {noun} are being collected as the baseline"
+        return replace(one, reason="WarmingUp", message=message)
+    return replace(one, message=_rephrase(one.message, _LOG_PHRASES))

@@ -11,6 +11,7 @@ from sluice_core.api.modelmonitor import MAX_POINTS, DriftPoint
 
 from sluice_monitor.drift import DriftState
 from sluice_monitor.event_clock import EventClock
+from sluice_monitor.logged import LogBaseline
 from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.kpi import KpiState
 from sluice_monitor.silence import Pauses
@@ -38,6 +39,8 @@ class MonitorState(BaseModel):
     kpis: dict[str, KpiState] = Field(default_factory=dict)
     pauses: Pauses = Pauses()
     history: tuple[DriftPoint, ...] = ()
+    logs: LogBaseline | None = Field(default=None, exclude_if=lambda one: one is None)
+    """Set in log-only mode, where `summary_cursor` refers to the predictions."""
 
     def hand_over(self, revision: str, since: datetime) -> "MonitorState":
         """Return the state for a new revision, keeping the traffic, KPI history and anchors."""
@@ -49,6 +52,7 @@ class MonitorState(BaseModel):
             performance=self.performance.hand_over(self.revision),
             kpis=self.kpis,
             pauses=self.pauses,
+            summary_cursor=self.logs.starts.get(revision, self.summary_cursor) if self.logs else 0,
         )
 
 

@@ -77,7 +77,10 @@ def _sum_up(found: Assessment) -> tuple[str, str]:
     if suspicion:
         return "Suspected", suspicion
     unknown = {one.signal: one for one in found.findings if one.alarm is None}
-    if inputs := unknown.get(Signal.INPUT_DRIFT):
+    inputs = unknown.get(Signal.INPUT_DRIFT)
+    if inputs and inputs.reason == "LogOnly":
+        inputs = unknown.get(Signal.ANSWER_DRIFT)
+    if inputs:
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
     if found.has_labels and (decay := unknown.get(Signal.DECAY)):
         return "Unverified", f"{_UNVERIFIED}. {decay.message}"

@@ -10,8 +10,9 @@ from typing import Final
 from pydantic import ValidationError
 from sluice_core.api.modelmonitor import DriftPoint, Signal
 from sluice_core.api.monitor import MonitoredKpi
+from sluice_core.api.server import Server
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryPage
 from sluice_ledger.queries import ArmOutcomesQuery
 from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
 from sluice_package.reference import Reference
@@ -23,6 +24,7 @@ from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
 from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
+from sluice_monitor.logged import LogBaseline
 from sluice_monitor.performance.check import update_performance
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.performance.segments import key_by_column
@@ -54,10 +56,14 @@ class Tracker:
         saved = ledger.get_document(build_state_key(deployment))
         self._version = saved.version if saved else 0
         self.state = _restore_state(saved.body if saved else "", deployment)
+        if deployment.logged:
+            self.state = _prepare_logs(self.state, deployment.logged)
         set_review_policy(ledger, deployment)
 
     def check(self, now: datetime) -> Assessment:
         """Read new data and return its assessment."""
+        if self._model and self._has_new_baseline(self._model[0]):
+            self._model = None
         self._model = self._model or self._load_reference()
         if self._model is None:
             return assess_unknown(
@@ -87,23 +93,41 @@ class Tracker:
         return version is not None
 
     def _load_reference(self) -> tuple[Reference, DriftChecker] | None:
-        found = self._ledger.get_document(_build_key(DocumentKind.REFERENCE, self._deployment))
-        if found is None:
+        if self.state.logs and (server := self._deployment.logged):
+            reference = self.state.logs.build_reference(server)
+        elif found := self._ledger.get_document(
+            _build_key(DocumentKind.REFERENCE, self._deployment)
+        ):
+            reference = Reference.model_validate_json(found.body)
+        else:
             return None
-        reference = Reference.model_validate_json(found.body)
         checker = DriftChecker(reference, self._deployment.spec)
         bins = reference.model_dump_json(include={"inputs", "answers"})
         digest = hashlib.sha256(bins.encode()).hexdigest()
         if digest != self.state.bins_digest:
             self.state.drift, self.state.bins_digest = checker.start(self.state.drift), digest
-            self.state.performance = self.state.performance.restart()
+            if not self.state.logs:  # its bins appear later, and its labels stay valid
+                self.state.performance = self.state.performance.restart()
         return reference, checker
+
+    def _has_new_baseline(self, reference: Reference) -> bool:
+        used = [bool(reference.answers), bool(reference.performance)]
+        return self.state.logs is not None and list(map(bool, self.state.logs.known)) != used
+
+    def _read_page(self, reference: Reference) -> SummaryPage:
+        state = self.state
+        if state.logs is None:
+            return self._ledger.read_summaries(self._name, state.revision, state.summary_cursor)
+        if self._has_new_baseline(reference):
+            return SummaryPage(bodies=(), cursor=state.summary_cursor, has_more=True)
+        page = self._ledger.read_predictions(self._name, state.summary_cursor)
+        return state.logs.summarize(page, state.revision, reference)
 
     def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:
         """Read new summaries, and return whether more remain."""
         state = self.state
         for _ in range(MAX_PAGES):
-            page = self._ledger.read_summaries(self._name, state.revision, state.summary_cursor)
+            page = self._read_page(reference)
             for window in _merge_windows(self._parse_summaries(page.bodies, checker, now)):
                 self._add_window(window, reference, checker)
                 if now - window.end > MAX_WINDOW_SECONDS:
@@ -155,6 +179,10 @@ class Tracker:
                     state.performance, reference, spec, Summary(), answers
                 )
             state.label_cursors[revision] = page.cursor
+            if state.logs:
+                state.logs.add_labels(page.answers, is_classifier=bool(reference.contract.classes))
+            if self._has_new_baseline(reference):
+                return True
             if not page.has_more:
                 return False
         return True
@@ -250,6 +278,14 @@ def _restore_state(saved: str, deployment: Deployment) -> MonitorState:
     if state.uid != deployment.uid:
         return fresh
     return state if state.revision == revision else state.hand_over(revision, since)
+
+
+def _prepare_logs(state: MonitorState, server: Server) -> MonitorState:
+    """Start from scratch if the version's classes were corrected."""
+    classes = server.response.classes if server.response else ()
+    if state.logs and state.logs.classes != classes:
+        state = MonitorState(uid=state.uid, revision=state.revision, since=state.since)
+    return state.model_copy(update={"logs": state.logs or LogBaseline(classes=classes)})
 
 
 def _parse_summary(body: str) -> Summary | None:

@@ -89,7 +89,7 @@ class Watcher:
         self._tracker = None
 
     def _assess(self, deployment: Deployment, poll: Poll, passed: float) -> Assessment:
-        spec, wanted = deployment.spec, (deployment.stable.name, deployment.spec)
+        spec, wanted = deployment.spec, (deployment.stable.name, deployment.spec, deployment.logged)
         if self._tracker is None or wanted != self._tracked:
             self.stop()
             self._tracker, self._tracked = Tracker(self._ledger, deployment), wanted
@@ -98,6 +98,8 @@ class Watcher:
         activity = [
             poll.activity.get(one, 0) for one in list_ledger_revisions(deployment.stable.name)
         ]
+        if deployment.logged:  # logs have no summaries, which `poll.activity` counts
+            activity = [self._ledger.last_arrival()]
         has_news = activity != self._activity
         tracker.state.pauses = tracker.state.pauses.wait(passed)
         is_urgent = (

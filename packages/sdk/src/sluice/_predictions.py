@@ -9,9 +9,12 @@ from sluice._ledger import Outcomes
 
 if TYPE_CHECKING:
     import pandas as pd
+    from sluice_client import LogStats, PredictionLogger
 
 _RECORDING_SECONDS: Final = 1.0
 """A model server records a prediction within this time, unless it is overloaded."""
+_LOGGERS: Final[dict[str, "PredictionLogger"]] = {}
+"""One for each installation. A client holds none itself, so that it can be pickled."""
 
 
 class Predictions(Outcomes):
@@ -76,3 +79,39 @@ class Predictions(Outcomes):
         result = predict_rows(self._target, name, to_frame(table, "table"), options)
         self._recorded_at = time.monotonic() + _RECORDING_SECONDS
         return result
+
+    def log(
+        self,
+        name: str,
+        *,
+        version: str | int,
+        request_id: Any,
+        prediction: Any,
+        score: Any = None,
+        mirrored: bool = False,
+        user: Any = None,
+    ) -> None:
+        """Buffer predictions for a deployment in log-only mode, and send them in the background.
+
+        The arguments are those of `sluice_client.PredictionLogger.log`. Arrays match by position.
+        """
+        self._find_logger().log(
+            name,
+            version=version,
+            request_id=request_id,
+            prediction=prediction,
+            score=score,
+            mirrored=mirrored,
+            user=user,
+        )
+
+    def flush_logs(self, timeout: float = 30.0) -> "LogStats":
+        """Wait until the logs are sent, for at most `timeout` seconds, and return their counts."""
+        return self._find_logger().flush(timeout)
+
+    def _find_logger(self) -> "PredictionLogger":
+        if (key := repr(self)) not in _LOGGERS:
+            from sluice.services.labels.logger import InstallationLogger
+
+            _LOGGERS.setdefault(key, InstallationLogger(self._target))
+        return _LOGGERS[key]

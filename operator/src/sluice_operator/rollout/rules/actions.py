@@ -276,6 +276,12 @@ def _retry(spec: Spec, status: Status, action: Action, seen: Observation) -> Rul
 def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
     if not _targets_stable(status, action):
         return None
+    if spec.is_external:
+        text = (
+            "is not possible in log-only mode; name the version that serves in spec.model.baseline"
+        )
+        why = Message("NothingToUndo", text)
+        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, _format_cause(action))
     before = find_previous_stable(status)

@@ -36,7 +36,7 @@ _TEXTS = {
 
 def follow_declared_baseline(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
     """In log-only mode, the version that the spec declares to serve becomes the baseline."""
-    if not spec.is_external or status.stable is None or status.going_back:
+    if not spec.is_external or status.stable is None:
         return None
     wanted = build_revision(status.deployment, spec)
     baseline = build_revision(status.deployment, use_baseline(spec, None))

@@ -63,6 +63,12 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     allow_mirroring: Annotated[
         bool, _option("--allow-mirroring", "", "send copies of requests, which repeat side effects")
     ] = False,
+    log_only: Annotated[
+        bool, _option("--log-only", "", "you log predictions; Sluice routes nothing")
+    ] = False,
+    random_split: Annotated[
+        bool, _option("--random-split", "", "with --log-only: one random version per request")
+    ] = False,
     classes: Annotated[str, _option("--classes", "A,B", "all classes, in the model's order")] = "",
     objective: Annotated[
         str, _option("--objective", "GOAL", "classify, detect, score or amount")

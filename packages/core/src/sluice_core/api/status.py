@@ -429,7 +429,7 @@ class NotificationStatus(StatusModel):
     id: Word = ""
     """ID of the event, which is the same for every receiver and retry."""
     type: Word = ""
-    """started, waiting, promoted, rolled_back or failed."""
+    """started, waiting, promoted, rolled_back, failed, recommended or not_recommended."""
     time: Instant | None = None
     """Time of the decision."""
     attempt: Count = 0

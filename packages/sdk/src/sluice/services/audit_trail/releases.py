@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.model_name import format_model
+from sluice_core.phase import show_log_outcome
 from sluice_kube.errors import RefusedError
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object
 from sluice_ledger.audit import AuditEntry, AuditKind
@@ -101,11 +102,14 @@ def read_releases(target: Target, name: str) -> Releases:
     body = rollouts.find(name)
     parse_status(body)  # reports a damaged status
     status = body.get("status") or {}
+    view = build_current_view(target, body)
+    if view.get("logOnly"):
+        status = {**status, "history": list(map(_show_recommendation, status.get("history", ())))}
     attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
     objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))
     mine = (one for one in objects if (one.get("spec") or {}).get("target") == name)
     return Releases(
-        view=build_current_view(target, body),
+        view=view,
         stable=_to_version(status["stable"]) if status.get("stable") else None,
         attempts=attempts,
         activities=_sort(_describe_object(one, attempts) for one in mine),
@@ -160,6 +164,10 @@ def _to_attempt(number: int, revision: Plain, facts: Plain, ended: datetime | No
         peak_weight=facts.get("peakWeight", 0),
         ended=ended,
     )
+
+
+def _show_recommendation(past: Plain) -> Plain:
+    return {**past, "outcome": show_log_outcome(past["outcome"], past.get("code", ""))}
 
 
 def _list_attempts(status: Plain) -> Iterator[Attempt]:

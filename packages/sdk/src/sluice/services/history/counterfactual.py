@@ -13,6 +13,7 @@ from math import sqrt
 
 from sluice_core.api.metric import Metric
 from sluice_core.api.v1alpha1 import Gate
+from sluice_core.phase import Phase
 from sluice_core.types import Arm, CategoryCounts, Window
 from sluice_operator.judge.pairs.table import LOSSES
 from sluice_operator.rollout.decide import Decision, decide
@@ -313,6 +314,10 @@ def _format_outcome(replayed: ReplayedDecision, other: Decision) -> str:
     """Describe the outcome of the alternative decision."""
     status = other.status
     if _rollout_state(status) == _rollout_state(replayed.before):
+        if replayed.spec.is_external:
+            return "the evaluation would have stayed at its step"
         return "the rollout would have kept its previous phase, step and traffic"
+    if replayed.spec.is_external and status.phase in {Phase.PROMOTING, Phase.ROLLING_BACK}:
+        return f"the version would {'not ' if status.retreat else ''}have been recommended"
     event = other.events[-1] if other.events else None
     return f"the result would have been {event.reason if event else status.phase.value}"

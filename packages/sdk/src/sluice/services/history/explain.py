@@ -8,6 +8,7 @@ from typing import Any
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
+from sluice_core.phase import LOG_WORDS
 from sluice_core.tally import Tally
 from sluice_core.text import escape_controls, format_count
 from sluice_core.types import GateQuery, KpiSums, Pairs, Verdict, Window
@@ -114,15 +115,15 @@ def explain_decision(record: ReplayedAttempt, decision: NumberedDecision) -> dic
         "equal": not record.difference(decision.number),
         "difference": record.difference(decision.number),
         "events": [
-            {"reason": e.reason, "message": e.message, "code": get_code(e.message)}
+            {"reason": _show(replayed, e.reason), "message": e.message, "code": get_code(e.message)}
             for e in replayed.decision.events
         ],
         "message": status.message,
         "code": get_code(status.message),
-        "phase": status.shown_phase,
+        "phase": _show(replayed, status.shown_phase),
         "step": status.step,
-        "weight": status.weight,
-        "mirror": status.mirror,
+        "weight": None if status.is_external else status.weight,
+        "mirror": None if status.is_external else status.mirror,
         "rule": asdict(rule),
         "gates": [_gate_to_dict(record, *asked) for asked in list_questions(replayed)],
         "otherwise": list(find_counterfactuals(replayed)),
@@ -225,16 +226,24 @@ def format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> tupl
     return title, "\n".join(_list_lines(record, decision))
 
 
+def _show(replayed: ReplayedDecision, word: str) -> str:
+    return LOG_WORDS.get(word, word) if replayed.spec.is_external else word
+
+
+def _describe_rule(replayed: ReplayedDecision) -> Iterator[str]:
+    status, rule = replayed.decision.status, find_deciding_rule(replayed)
+    yield f"  now {status.shown_phase}, weight {status.weight}, mirror {status.mirror}"
+    yield f"  rule '{rule.title}': {rule.sentence}"
+
+
 def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
     replayed = decision.replayed
     status = replayed.decision.status
     for event in replayed.decision.events:
-        yield f"  {event.reason}: {event.message}"
+        yield f"  {_show(replayed, event.reason)}: {event.message}"
     if not replayed.decision.events:
-        yield f"  {status.shown_phase}: {status.message}"
-    yield f"  now {status.shown_phase}, weight {status.weight}, mirror {status.mirror}"
-    rule = find_deciding_rule(replayed)
-    yield f"  rule '{rule.title}': {rule.sentence}"
+        yield f"  {_show(replayed, status.shown_phase)}: {status.message}"
+    yield from () if status.is_external else _describe_rule(replayed)
     for _, gate, question, window in list_questions(replayed):
         state = replayed.decision.status.gates[gate.name]
         yield f"  gate {gate.name}: {format_question(gate, question)}"

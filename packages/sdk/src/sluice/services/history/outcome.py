@@ -8,6 +8,7 @@ from itertools import dropwhile
 from sluice_base.masking import hide_passwords
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
@@ -26,6 +27,7 @@ from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
 
 from sluice.services.rollouts.hypotheses import describe_harm, describe_segment_harm
+from sluice.services.rollouts.log_only import describe_log_ending
 from sluice.services.rollouts.verdict_wording import describe_goal
 
 _UNDO_ADVICE = re.compile(r"\. To return to [^`]*`[^`]*`")
@@ -81,6 +83,9 @@ def find_outcome(
             sentence += f". {finding}"
     else:
         sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"
+    if ended and spec.is_external:
+        lead = describe_log_ending(format_model(candidate), ended.outcome, format_model(stable))
+        sentence = ": ".join((lead, *sentence.split(": ", 1)[1:]))
     return AttemptOutcome(
         result=ended.outcome.value if ended else last.shown_phase,
         candidate=hide_passwords(candidate),

@@ -14,7 +14,7 @@ from sluice_core.api.status import StableState
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION
 from sluice_core.model_name import format_model
-from sluice_core.phase import Outcome, Phase
+from sluice_core.phase import RECOMMENDED, Outcome, Phase
 from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
 
@@ -23,6 +23,7 @@ from sluice.services.rollouts.endings import describe_exposure, describe_reason
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.phrases import PAUSES
 from sluice.services.rollouts.status import is_up_to_date
+from sluice.services.rollouts.view import is_log_only
 from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired
 
 
@@ -133,6 +134,11 @@ class Inspection:
 
     def list_findings(self, *, is_running: bool) -> Iterator[Finding]:
         """Yield the findings. Without a controller, only those that outlast a restart."""
+        if self._status and is_log_only(self._body) and is_up_to_date(self._body):
+            yield from self._check_logs()
+            yield from self.check_conditions()
+            yield from self._check_clearance()
+            return
         if is_running:
             yield from self._check_serving()
             yield from self._check_progress()
@@ -165,13 +171,28 @@ class Inspection:
         found = self._conditions.get(kind)
         return found if found and found["status"] == status else None
 
+    def _check_logs(self) -> Iterator[Finding]:
+        if outcome := self._get_condition(RECOMMENDED, "False"):
+            yield self._report(
+                Topic.WARNING, f"{name_desired(self._body)} is not recommended.", outcome
+            )
+        if logs := self._get_condition("Ready", "False"):
+            yield self._report(Topic.NO_DATA, "The expected logs do not arrive.", logs)
+        else:
+            yield from self._check_waits()
+
     def _check_serving(self) -> Iterator[Finding]:
         status = self._status
         if status.get("phase") == Phase.FAILED:
             sentence = f"{self._candidate or name_desired(self._body)} failed to start."
             yield self._find(Topic.OUTAGE, sentence, status["message"], status.get("since"))
         ready = self._get_condition("Ready", "False")
-        if not ready or not self._stable or status["phase"] == Phase.TERMINATING:
+        if (
+            not ready
+            or not self._stable
+            or is_log_only(self._body)
+            or status["phase"] == Phase.TERMINATING
+        ):
             return
         if ready["reason"] == "RequestsFailing":
             sentence = f"{self._stable} rejects or fails nearly all requests."

@@ -7,7 +7,7 @@ from typing import Final
 from sluice_core.api.incident import Incident, IncidentState
 from sluice_core.api.metric import GateRole
 from sluice_core.errors import DamagedError
-from sluice_core.phase import Phase
+from sluice_core.phase import NOT_RECOMMENDED, Phase
 from sluice_core.types import Verdict
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of, namespace_of
@@ -25,6 +25,7 @@ from sluice.services.overview.attention import (
     name_revision,
 )
 from sluice.services.rollouts.status import STOPPED, is_up_to_date
+from sluice.services.rollouts.view import is_log_only
 
 NO_DATA: Final = "No data"
 _VERDICTS: Final = (Verdict.HARM.value, NO_DATA, Verdict.INCONCLUSIVE.value, Verdict.SAFE.value)
@@ -53,6 +54,7 @@ class Row:
     """The worst verdict of the enforced gates, or "" if they evaluate no model."""
     owner: str
     risk_class: str
+    is_log_only: bool = False
 
     def matches(self, query: str) -> bool:
         """Return whether every word of a search occurs in the row, in any letter case."""
@@ -125,7 +127,9 @@ def _build_row(body: Object, *, is_running: bool) -> Row:
     phase = status["phase"] if status and is_up_to_date(body) else Phase.PENDING.value
     waiting = (governance.get("waiting") or {}).get("revision")
     candidate = name_revision(status.get("candidate") or waiting)
-    if not candidate and (phase == Phase.ROLLED_BACK or not status.get("stable")):
+    if not candidate and (
+        phase in {Phase.ROLLED_BACK, NOT_RECOMMENDED} or not status.get("stable")
+    ):
         candidate = name_desired(body)
     conditions = {one["type"]: one["status"] for one in status.get("conditions", ())}
     is_judged = is_running and phase != Phase.PENDING
@@ -139,6 +143,7 @@ def _build_row(body: Object, *, is_running: bool) -> Row:
         share=traffic.get("observedWeight") if is_running and status.get("candidate") else 0,
         mirror=traffic.get("mirrorPercent", 0) if is_running else 0,
         verdict=_find_worst_verdict(status) if is_judged and not waiting else "",
+        is_log_only=is_log_only(body),
         owner=str(stated.get("owner", "")),
         risk_class=str(governance.get("riskClass") or stated.get("riskClass", "")),
     )
@@ -146,7 +151,7 @@ def _build_row(body: Object, *, is_running: bool) -> Row:
 
 def _find_worst_verdict(status: Object) -> str:
     """Return the worst verdict. The status keeps the gates of a finished attempt, so skip those."""
-    if status["phase"] == Phase.ROLLED_BACK:
+    if status["phase"] in {Phase.ROLLED_BACK, NOT_RECOMMENDED}:
         last = status.get("history") or [{}]
         return Verdict.HARM.value if last[-1].get("code") == "GateHarm" else ""
     if not status.get("verdict"):

@@ -42,6 +42,7 @@ Policy = TypeVar("Policy")
 _NEEDS: Final = {
     **dict.fromkeys(("target", "features", "slices", "personal", "source", "sample_to"), "sample"),
     "predicted": "target",
+    "random_split": "log_only",
     "candidate_version": "candidate",
 }
 _FORMS: Final = {
@@ -50,7 +51,7 @@ _FORMS: Final = {
     "version": "up to 63 letters, digits, dots and dashes",
     "secretName": "lowercase letters, digits and dashes",
 }
-_GOALS: Final = Text(
+GOALS: Final = Text(
     "{--objective classify} if both are common, or {--objective detect} and {--positive} if one is"
     " rare, or {--objective score} if only the probabilities matter"
 )
@@ -134,15 +135,16 @@ def _normalize(given: Server) -> Server:
     positive = class_text(given.positive)
     return replace(
         given,
-        classes=spell_classes(_list_texts(given.classes)),
+        classes=spell_classes(list_texts(given.classes)),
         positive=positive,
-        features=_list_texts(given.features),
-        slices=_list_texts(given.slices),
-        personal=_list_texts(given.personal),
+        features=list_texts(given.features),
+        slices=list_texts(given.slices),
+        personal=list_texts(given.personal),
     )
 
 
-def _list_texts(given: Sequence[Any]) -> list[str]:
+def list_texts(given: Sequence[Any]) -> list[str]:
+    """Return the items of a list, or of a text with commas."""
     if isinstance(given, str):
         return list(filter(None, map(str.strip, given.split(","))))
     return list(map(class_text, given))
@@ -212,6 +214,9 @@ def draft_model(
 def redraft_model(target: Target, name: str, given: Server, body: Object) -> Object:
     """Return `spec.model` for the next version of an existing deployment."""
     current, passed = body["spec"]["model"], list_options(given)
+    if given.log_only:
+        hint = Text("change the versions in its manifest, and run {sluice apply}")
+        raise SpecError(f"{name} already exists", hint=hint, code="ConflictingArguments")
     if ("image" if given.image else "url") not in current:
         raise SpecError(
             f"{name} does not serve {'an image' if given.image else 'a URL'}",
@@ -254,7 +259,7 @@ def _describe_response(
     counts = labels.map(class_text).value_counts() if classes else pd.Series()
     sizes = {one: int(counts.get(one, 0)) for one in classes}
     if len(classes) == BINARY and labels.empty and not given.objective:
-        raise ask_for("one response does not show whether a class is rare", "pass " + _GOALS)
+        raise ask_for("one response does not show whether a class is rare", "pass " + GOALS)
     rare, usual = find_rare_class(sizes), Goal.CLASSIFY if classes else Goal.AMOUNT
     goal = Goal(given.objective or (usual if rare is None else Goal.DETECT))
     require_fit(StatedObjective(goal=goal), len(classes))
@@ -300,7 +305,7 @@ def _choose_classes(given: Server, labels: "pd.Series[Any]") -> list[str]:
             Text(
                 "pass {--sample} and {--target}, or {--objective amount} for a regression, or list"
                 " all classes with {--classes}. For two classes, add {}",
-                _GOALS,
+                GOALS,
             ),
         )
     return seen

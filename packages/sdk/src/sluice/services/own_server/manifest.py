@@ -24,6 +24,7 @@ from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
 from sluice.services.own_server.draft import draft_model
+from sluice.services.own_server.log_only import draft_log_spec
 from sluice.services.own_server.options import Server
 from sluice.services.policy.canary_policy import build_canary_gate
 from sluice.services.policy.deployment_file import (
@@ -34,6 +35,7 @@ from sluice.services.policy.deployment_file import (
     inspect_cluster,
     report_draft,
 )
+from sluice.services.policy.label_options import warn_about_retention
 from sluice.services.project import require_name
 from sluice.services.rollouts.status import open_rollouts
 
@@ -56,6 +58,20 @@ spec:
 {gates}
 {service_gates}
   {access}access: {{tokens: {{}}}}  # require a token: sluice token create {name} CLIENT{where}
+"""
+_LOG_TEMPLATE: Final = """\
+# Sluice serves and routes nothing. It judges the predictions that you log.
+apiVersion: sluice.dev/v1alpha1
+kind: ModelDeployment
+metadata: {metadata}
+spec:
+  backend: {backend}
+  model:
+    # To judge the next version, change `version`. `baseline` is the one that really serves.
+{model}
+  strategy: {strategy}
+  gates:
+{gates}
 """
 _STEP: Final = """\
     - setWeight: {}
@@ -90,6 +106,18 @@ def format_manifest(
         )
     with connect(target) if target.is_cluster else nullcontext() as services:
         namespace, needs_token = inspect_cluster(services)
+    if server.log_only:
+        spec = draft_log_spec(server, labels, has_labels=has_labels)
+        text = _LOG_TEMPLATE.format(
+            metadata=_dump({"name": name} | ({"namespace": namespace} if namespace else {})),
+            backend=_dump(spec["backend"]),
+            model="\n".join(f"    {key}: {_dump(one)}" for key, one in spec["model"].items()),
+            strategy=_dump(spec["strategy"]),
+            gates="\n".join(f"  - {_dump(one)}" for one in spec["gates"]),
+        )
+        parse_documents([parse_value(text)])
+        warn_about_retention(target, labels)
+        return text
     is_shadow = server.allow_mirroring
     build = build_default_gate if is_shadow else build_canary_gate
     model, gate = draft_model(
@@ -135,6 +163,9 @@ def write_manifest(
     with file.open("x", encoding="utf-8") as created:
         created.write(text)
     steps = format_next_steps(target, name, file, needs_token="access" in parse_value(text)["spec"])
+    if server.log_only:
+        call = f'log("{name}", version="{server.version or 1}", request_id=ID, prediction=VALUE)'
+        return steps + f"\nthen call {call} on a sluice_client.PredictionLogger"
     gateway = "GATEWAY" if target.is_cluster or server.image else "http://127.0.0.1:9000"
     return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
 

@@ -31,6 +31,10 @@ class Server:
     """The name of the Secret with the server's credentials."""
     allow_mirroring: bool = False
     """Whether candidates may get copies of requests, which repeat their side effects."""
+    log_only: bool = False
+    """Whether you only log its predictions with `Client.log`, instead of passing `url`."""
+    random_split: bool = False
+    """With `log_only`, whether your router sends each request to one version, at random."""
     classes: Sequence[Any] = ()
     """All classes, in the order of the server's probabilities."""
     objective: str = ""

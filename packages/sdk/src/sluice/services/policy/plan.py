@@ -7,9 +7,15 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.text import Text
-from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.defaults import (
+    DEFAULTS,
+    FAMILY_ALPHA,
+    build_log_quality_gates,
+    sum_guardrail_alpha,
+)
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
     Gate,
@@ -115,14 +121,15 @@ def _build_plan(
     forecast: Callable[..., LabelForecast],
 ) -> Plan:
     own = {gate.name for gate in wanted.spec.gates}
-    add = partial(add_builtin_gates, spec, CLASSIFICATION, set(Metric), objective=model.objective)
+    metrics = DELAYED_METRICS if spec.is_external else set(Metric)
+    add = partial(add_builtin_gates, spec, CLASSIFICATION, metrics, objective=model.objective)
     whole, viewed = add(), add(has_views=True)
     builtin, filled = whole.gates[len(spec.gates) :], fill_gate_defaults(spec, set(Metric))
     return {
         "name": wanted.metadata.name,
         "strategy": spec.strategy.type.value,
         "filled": spec.strategy.steps != wanted.spec.strategy.steps,
-        "steps": list(_list_steps(spec)),
+        "steps": list(_list_log_steps(spec) if spec.is_external else _list_steps(spec)),
         "gates": [
             _gate_to_dict(gate, own, spec)
             | _describe_segments(gate, model)
@@ -139,6 +146,7 @@ def _build_plan(
         "builtinGatesWithViews": [gate.name for gate in viewed.gates[len(spec.gates) :]],
         "quality": _describe_quality(spec, builtin, target),
         "guardrailAlpha": round(sum_guardrail_alpha(spec.gates), 6),
+        **({"logOnly": True} if spec.is_external else {}),
         "totalGuardrailAlpha": round(sum_guardrail_alpha(whole.gates), 6),
         "totalGuardrailAlphaWithViews": round(sum_guardrail_alpha(viewed.gates), 6),
         "objectiveAlpha": round(sum(spec.gate(name).alpha for name in find_objectives(spec)), 6),
@@ -153,7 +161,8 @@ def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> 
     gates = find_quality_gates(spec)
     required = [one.name for one in gates if one.name in awaited or one.role is GateRole.OBJECTIVE]
     if required and spec.strategy.type is not StrategyType.IMMEDIATE:
-        message = f"Prediction quality is judged by {', '.join(required)} before the promotion."
+        ending = "recommendation" if spec.is_external else "promotion"
+        message = f"Prediction quality is judged by {', '.join(required)} before the {ending}."
         if any(
             one.analysis.on_inconclusive is OnInconclusive.PROCEED
             for one in spec.strategy.plan
@@ -201,6 +210,14 @@ def _list_steps(spec: Spec) -> Iterator[Plan]:
         "mirror": 0,
         "ends": _format_promotion(spec),
     }
+
+
+def _list_log_steps(spec: Spec) -> Iterator[Plan]:
+    *steps, last = _list_steps(spec)
+    for one in (*steps, last | {"title": "recommendation", "ends": "immediately"}):
+        yield (
+            one | {"weight": 0, "mirror": 0} | ({"ends": "immediately"} if one["step"] == 1 else {})
+        )
 
 
 def format_step_end(step: Step, spec: Spec) -> str:
@@ -269,7 +286,7 @@ def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
         "alpha": gate.alpha,
         "alphaSafe": gate.alpha_safe,
         "awaitedIn": awaited,
-        "from": _gate_origin(gate, own),
+        "from": _gate_origin(gate, own, spec),
     }
 
 
@@ -298,10 +315,13 @@ def _describe_segments(gate: Gate, model: PlannedModel) -> Plan:
     return {"by": by, "bySegment": describe_segment_limits(gate) if has_segments else ""}
 
 
-def _gate_origin(gate: Gate, own: set[str]) -> str:
+def _gate_origin(gate: Gate, own: set[str], spec: Spec) -> str:
     if gate.name in own:
         return "file"
-    return "strategy" if gate in DEFAULTS else "template"
+    added = (
+        build_log_quality_gates(spec.model_copy(update={"gates": ()})) if spec.is_external else ()
+    )
+    return "strategy" if gate in {*DEFAULTS, *added} else "template"
 
 
 def format_strategy(one: Plan) -> str:
@@ -389,8 +409,9 @@ def _format_error_rates(one: Plan) -> str:
     total, budget = one["totalGuardrailAlpha"], one["guardrailAlphaBudget"]
     by_objective = one["objectiveAlpha"]
     also = f", and at most {by_objective:.2%} from Objective gates" if by_objective else ""
+    verb = "rejecting" if one.get("logOnly") else "rolling back"
     return (
-        f"The probability of rolling back a healthy candidate is at most {total:.2%} from"
+        f"The probability of {verb} a healthy candidate is at most {total:.2%} from"
         f" guardrails (the limit is {budget:.0%}){also}."
     )
 

@@ -28,7 +28,7 @@ _FLAG_DISAGREEMENTS = (0.2, 0.5)
 def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route]:
     """Return the routes of a plan, given its deployment if that exists."""
     gates = [one for one in spec.gates if one.metric in LABEL_METRICS and needs_proof(spec, one)]
-    if not gates or not all(map(can_tally, gates)):
+    if spec.is_external or not gates or not all(map(can_tally, gates)):
         return []
     planned = [one for one in plan["gates"] if spec.gate(one["name"]) in gates]
     counts = (one["labelsNeeded"][0]["labels"] or 0 for one in planned if one["labelsNeeded"])

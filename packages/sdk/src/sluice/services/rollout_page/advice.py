@@ -11,6 +11,7 @@ from sluice_operator.rollout.status import PauseReason, Status
 from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.gate_line import needs_labels
+from sluice.services.rollouts.log_only import advise_on_logs
 from sluice.services.rollouts.routes import count_unfinished_reviews
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
 from sluice.services.rollouts.view import (
@@ -66,13 +67,14 @@ def choose_advice(
         return Advice(text="To start it, run:", words=("up",))
     if view["message"] == PENDING_MESSAGE:
         return Advice(text="If this lasts, run:", words=_DIAGNOSE.words)
+    if view.get("logOnly") and (advice := advise_on_logs(view)):
+        return Advice(text=f"Next, {advice}.")
     if view["outage"] or view["error"] or status.phase is Phase.FAILED:
         return Advice() if status.phase is Phase.TERMINATING else _DIAGNOSE
     if status.follow_up and status.follow_up.overturned and not status.on_trial:
         return Advice(offer="undo")
-    if any(one.topic is Topic.DEGRADED for one in alerts):
-        return Advice(link="incident")
-    return _require_approval(view, _advise_on_rollout(status, tiles, is_calm=not alerts))
+    usual = _require_approval(view, _advise_on_rollout(status, tiles, is_calm=not alerts))
+    return Advice(link="incident") if any(one.topic is Topic.DEGRADED for one in alerts) else usual
 
 
 def _require_approval(view: RolloutView, advice: Advice) -> Advice:

@@ -121,8 +121,9 @@ def _format_change(fraction: float) -> str:
 
 def list_marks(record: AttemptRecord) -> list[Rule]:
     """Return a mark for the start of each step, of the promotion and of a rollback."""
+    labels = dict.fromkeys(_MARKS, "Result") if record.is_log_only else _MARKS
     marks = {
-        one.at.timestamp(): _MARKS.get(one.reason, f"Step {one.step + 1}")
+        one.at.timestamp(): labels.get(one.reason, f"Step {one.step + 1}")
         for one in record.decisions
         if one.reason in {*_MARKS, "StepStarted"}
     }

@@ -17,6 +17,7 @@ from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
+from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
 from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
 from sluice.services.rollouts.view import (
@@ -47,6 +48,13 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
     model, stable = (record.models.get(one, one) for one in (record.candidate, record.stable))
     if not outcome:
         return Headline("unknown", f"Attempt {record.number} has no outcome in its record.")
+    if record.is_log_only:
+        title = describe_log_ending(
+            model, outcome, "" if record.is_first_model else stable or "its baseline"
+        )
+        cause, statistics = _explain_cause(record.overturned or record.ending["cause"], tiles)
+        tone = "good" if outcome == "Promoted" and not record.overturned else "warn"
+        return Headline(tone, f"{capitalize(title)}.", [capitalize(cause)], statistics)
     if outcome == "Promoted":
         replaced = f"and replaced {stable or 'the stable model'}"
         replaced = "as the first model" if record.is_first_model else replaced
@@ -80,6 +88,8 @@ def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headli
     if record.ending.get("outcome") in FAILURES:
         ending = describe_ending(record, tiles)
         details.insert(0, " ".join((ending.title, *ending.details[:1])))
+    if record.is_log_only:
+        return Headline("bad", STOPPED_TEXT, details)
     return Headline("bad", "Sluice is not running, so no requests are served.", details)
 
 
@@ -92,6 +102,9 @@ def describe_status(
         stalled = [c["message"] for c in view.get("conditions", ()) if _is_stalled(c)]
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
         return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
+    if view.get("logOnly"):
+        tone, (title, *details) = describe_logs(view)
+        return Headline(tone, title, details)
     stable = _name(view, status.stable)
     if (view["outage"] or view["phase"] == DEGRADED) and status.phase is not Phase.TERMINATING:
         return Headline("bad", f"The stable model {stable} is not serving requests.", [message])

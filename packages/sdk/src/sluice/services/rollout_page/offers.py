@@ -26,6 +26,7 @@ from sluice.services.installation.access import Right
 from sluice.services.installation.target import Target
 from sluice.services.rollout_page.steps import describe_step
 from sluice.services.rollouts.actions import ActionResult, reject_repeated_undo, submit_action
+from sluice.services.rollouts.log_only import EFFECTS
 from sluice.services.rollouts.status import open_rollouts
 
 MAX_REASON: Final = 1024
@@ -210,6 +211,8 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
 
 
 def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model: str) -> str:
+    if status.is_external:
+        return EFFECTS[verb].format(model)
     stable = _name(status.stable)
     is_step_pause = status.pause is not None and status.pause.reason is PauseReason.STEP
     if verb in ENDS_STEP and (verb is not ActionVerb.RESUME or is_step_pause):

@@ -122,7 +122,9 @@ def _assemble(
     return AttemptPage(
         record=record,
         steps=list_steps(record, status),
-        traffic=draw_traffic(record) if has_rollout and record.decisions else None,
+        traffic=draw_traffic(record)
+        if has_rollout and record.decisions and not record.is_log_only
+        else None,
         tiles=tiles if has_rollout else (),
         timeline=_list_timeline(record),
     )
@@ -187,10 +189,10 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         attempt=page,
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
-        revisions=_list_revisions(view) if is_current else (),
+        revisions=_list_revisions(view) if is_current and not view.get("logOnly") else (),
         notes=list_notes(view) if "conditions" in view else (),
         history=history,
-        last_rollback=history[0] if is_later else None,
+        last_rollback=history[0] if is_later and not record.is_log_only else None,
     )
 
 

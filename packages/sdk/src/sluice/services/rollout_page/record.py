@@ -99,7 +99,13 @@ class AttemptRecord:
     @property
     def is_first_model(self) -> bool:
         """Whether the attempt had no stable model to compare with, and so no steps or gates."""
-        return self.number <= 1 and not self.stable
+        is_baseline = self.is_log_only and any(one.reason == "Adopted" for one in self.decisions)
+        return is_baseline or (self.number <= 1 and not self.stable)
+
+    @property
+    def is_log_only(self) -> bool:
+        """Whether the attempt moved no traffic, and ended with a recommendation."""
+        return "recommendation" in self.ending or bool(self.spec and self.spec.is_external)
 
     @property
     def overturned(self) -> str:

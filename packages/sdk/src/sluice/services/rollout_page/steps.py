@@ -66,6 +66,8 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
         for index, step in enumerate(plan)
     ]
     rows.append(("Promotion", "Send all traffic"))
+    if spec.is_external:
+        rows[0], rows[-1] = ("Step 1", "Accept logs"), ("Result", "Recommend the version")
     if spec.rollback.bake:
         rows.append(("Bake", f"Keep the old model ready for {format_duration(spec.rollback.bake)}"))
     places = [(one.phase, one.step) for one in decisions]

@@ -152,7 +152,7 @@ def reject_repeated_undo(target: Target, status: Status) -> None:
         SpecError: The undo requires `--force`.
     """
     restored = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
-    if status.stable is None or restored is None or status.on_trial:
+    if status.stable is None or restored is None or status.on_trial or status.is_external:
         return  # the controller ignores the action
     name, stable = status.deployment, _format_revision(status.stable)
     latest = status.retreat or (status.history[-1] if status.history else None)
@@ -179,7 +179,11 @@ def reject_repeated_undo(target: Target, status: Status) -> None:
 
 def format_effect(target: Target, verb: ActionVerb, status: Status) -> str:
     """Describe where a completed abort or undo has moved traffic so far, or return ""."""
-    if verb not in {ActionVerb.ABORT, ActionVerb.UNDO} or status.stable is None:
+    if (
+        verb not in {ActionVerb.ABORT, ActionVerb.UNDO}
+        or status.stable is None
+        or status.is_external
+    ):
         return ""
     stable = _format_revision(status.stable)
     watch = f"follow it with {format_hint(target, 'rollout', 'watch', status.deployment)}"
@@ -205,7 +209,7 @@ def find_undo_warning(verb: ActionVerb, status: Status) -> str:
 
 def explain_ignored(target: Target, verb: ActionVerb, status: Status, message: str) -> str:
     """Explain why an action was ignored. `message` is the controller's explanation."""
-    if status.stable is None:
+    if status.stable is None or status.is_external:
         return message
     name, stable = status.deployment, _format_revision(status.stable)
     if verb in _CANDIDATE_VERBS and status.phase is Phase.ROLLING_BACK:

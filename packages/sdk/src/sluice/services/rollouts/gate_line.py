@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from sluice_core.api.metric import BURST_METRICS, METRICS, TALLY_METRICS, Family, GateRole, Metric
-from sluice_core.phase import TRIAL_PHASES, Phase
+from sluice_core.phase import NOT_RECOMMENDED, TRIAL_PHASES, Phase
 from sluice_core.text import format_count
 from sluice_operator.judge.formatting import format_percent
 from sluice_operator.judge.pairs.measures import MEASURES
@@ -78,7 +78,7 @@ def _describe_state(gate: Fields, status: Fields, now: datetime | None) -> GateL
     name = gate["name"]
     is_running = (status.get("pause") or status).get("phase") in TRIAL_PHASES
     concern = describe_concern(gate, status.get("accepted", ()))
-    is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
+    is_rejected = status.get("phase") in {Phase.ROLLING_BACK, Phase.ROLLED_BACK, NOT_RECOMMENDED}
     label = concern if concern and not is_rejected else gate["verdict"]
     if gate["verdict"] == "Harm":
         is_observed = gate.get("role") == GateRole.OBSERVE

@@ -10,6 +10,7 @@ from sluice_kube.resources import Object, name_of
 from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
+from sluice.services.rollouts.log_only import advise_on_logs
 from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.routes import BATCH
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
@@ -77,6 +78,8 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
     view, name = snapshot.view, snapshot.view["name"]
     if view["phase"] == STOPPED:
         yield NextAction("start Sluice", ("up",))
+    if view.get("logOnly") and is_up_to_date(snapshot.body) and (advice := advise_on_logs(view)):
+        yield NextAction(advice)
     if view["outage"] and view["phase"] != Phase.TERMINATING:
         yield NextAction("unless stable is restarting, fix the cause or apply a working model")
     if view.get("followUp", {}).get("overturned"):
@@ -158,6 +161,7 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
     spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
     sent = "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"
+    sent = "log predictions" if snapshot.view.get("logOnly") else sent
     if any(one["wait"].get("code") == "LivePairs" for one in empty):
         yield NextAction(f"{sent}; no labels are needed")
     if any(map(needs_labels, empty)):

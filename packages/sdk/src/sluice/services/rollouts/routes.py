@@ -17,6 +17,7 @@ from sluice_operator.rollout.gates import VS_ANCHOR
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.gate_line import MIN_PROGRESS, Fields, measure_wait, needs_labels
+from sluice.services.rollouts.view import is_log_only
 
 BATCH, WAIT = "Batch", "Wait"
 _WAITS: Final = ("WaitingForGates", "Inconclusive")
@@ -126,6 +127,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
     if (
         status.get("code") not in {*_WAITS, "WaitingForMetrics", "NoMetrics"}
         or status.get("retreat")
+        or is_log_only(body)
         or not status.get("candidate")
     ):
         return []

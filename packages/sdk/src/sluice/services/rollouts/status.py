@@ -8,7 +8,7 @@ from datetime import datetime
 
 from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
-from sluice_core.phase import DEGRADED, IDLE_PHASES
+from sluice_core.phase import DEGRADED, IDLE_PHASES, NOT_RECOMMENDED, RECOMMENDED
 from sluice_kube.errors import ClusterError, ExternalError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -19,7 +19,12 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
 from sluice.services.rollouts.routes import Route, list_routes
-from sluice.services.rollouts.view import RolloutView, build_view, describe_overturned
+from sluice.services.rollouts.view import (
+    RolloutView,
+    build_view,
+    describe_overturned,
+    find_condition,
+)
 
 PENDING_MESSAGE = "The controller has not processed the latest change yet"
 STOPPED = "Stopped"
@@ -54,6 +59,9 @@ class Snapshot:
         if not self.is_settled or self.view["phase"] == STOPPED or _lacks_version(self.view):
             return None
         is_disputed = is_rejected(self.view) or describe_overturned(self.view)
+        if self.view.get("logOnly") and not is_disputed:
+            reason = find_condition(self.view, RECOMMENDED)["reason"]
+            return {RECOMMENDED: True, NOT_RECOMMENDED: False}.get(reason)
         return bool(self.view["phase"] == "Healthy") and not is_disputed
 
 
@@ -143,6 +151,8 @@ def is_over(view: RolloutView) -> bool:
         return is_rejected(view)
     if _is_reconciling(view):  # an idle phase between two attempts is not an outcome
         return False
+    if view.get("logOnly"):
+        return bool(view["phase"] != "Pending")
     if view["phase"] == DEGRADED:
         return view["stable"] in view["failed"] or view["stable"] in view.get("ready", ())
     return view["phase"] in {phase.value for phase in IDLE_PHASES}

@@ -8,7 +8,7 @@ from typing import Final
 from sluice_core.api.server import get_model_uri
 from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.model_name import format_model
-from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
 from sluice_operator.rollout.rules.rollback import LATEST_FAILURE
 
@@ -19,6 +19,7 @@ from sluice.services.rollouts.gate_line import (
     describe_timeout,
     needs_labels,
 )
+from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_logs
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
 from sluice.services.rollouts.preview import SIGN_OFF, describe_preview
@@ -121,7 +122,7 @@ def list_current_gates(body: Object) -> Sequence[Object]:
         is_current = not status.get("goingBack")
     elif _find_held(status):
         is_current = False
-    elif status["phase"] == Phase.ROLLED_BACK:
+    elif status["phase"] in {Phase.ROLLED_BACK, NOT_RECOMMENDED}:
         is_current = not is_promoted and last is _find_rejection(body)
     else:
         is_current = is_promoted
@@ -148,11 +149,16 @@ def _name(revision: Object | None) -> str:
 def _list_alerts(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[str]:
     view, stable = snapshot.view, _name(snapshot.body["status"].get("stable"))
     if view["phase"] == STOPPED:
-        yield "Sluice is not running, so no requests are served."
+        yield (
+            STOPPED_TEXT
+            if view.get("logOnly")
+            else "Sluice is not running, so no requests are served."
+        )
     if view["outage"] and view["phase"] != Phase.TERMINATING:
         yield f"Outage: {name_models(view, view['outage'])}"
     if view.get("followUp", {}).get("overturned"):
-        yield f"Late labels contradict the promotion of {stable}."
+        noun = "recommendation" if view.get("logOnly") else "promotion"
+        yield f"Late labels contradict the {noun} of {stable}."
     for one in incidents:
         yield f"Incident {name_of(one)}: {one['status'].get('summary', 'open')}"
     if not incidents and (monitor := find_condition(view, "MonitorOk")).get("reason") == "Alarm":
@@ -168,6 +174,9 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
     yield describe_held_change(snapshot.view)
     if held := _find_held(status):
         yield _describe_hold(snapshot, held)
+    elif snapshot.view.get("logOnly"):
+        details = ("Gate ", "Waiting for a verdict")  # the gates have their own lines
+        yield from (one for one in describe_logs(snapshot.view)[1] if not one.startswith(details))
     elif retreat := status.get("retreat"):
         ending = {"revision": status["candidate"], "peakWeight": snapshot.view["peakWeight"]}
         yield from _describe_ending(snapshot, retreat | ending, "is being rolled back")
@@ -265,6 +274,7 @@ def _list_blockers(snapshot: Snapshot) -> Iterator[str]:
     view, status = snapshot.view, snapshot.body["status"]
     stalled = find_condition(view, "Stalled")
     stall = stalled["message"] if stalled["status"] and status["phase"] != Phase.FAILED else ""
+    stall = "" if view.get("logOnly") and stall in view["message"] else stall
     yield from (f"problem: {text}" for text in dict.fromkeys((stall, view["error"])) if text)
     reason = find_condition(view, "Approved").get("reason")
     if reason in {"StableLapsed", "StableUnapproved"}:
@@ -321,5 +331,5 @@ def _is_shown_elsewhere(snapshot: Snapshot, condition: Object) -> bool:
         return condition["type"] == "MonitorOk" and reason in {"Alarm", "Ok"}
     if reason == "NoQualityGate":
         return phase in {Phase.ROLLING_BACK, Phase.ROLLED_BACK}
-    is_promoted = phase in {Phase.HEALTHY, Phase.BAKING}
+    is_promoted = phase in {Phase.HEALTHY, Phase.BAKING, RECOMMENDED}
     return not is_promoted or reason in {"QualityHarm", "QualityTradeOff"}

@@ -4,10 +4,11 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from sluice_core.api.backends import BackendType
 from sluice_core.api.metric import Metric
 from sluice_core.api.stream import STREAM_LAGGING
-from sluice_core.model_name import format_model
-from sluice_core.phase import TRIAL_PHASES
+from sluice_core.model_name import EXTERNAL_PREFIX, format_model
+from sluice_core.phase import TRIAL_PHASES, show_log_outcome
 from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.judge.pair_evidence import Concern
@@ -72,10 +73,20 @@ def build_view(body: Object) -> RolloutView:
         **({"stream": stream} if (stream := _describe_stream(status)) else {}),
         **({"governance": _describe_governance(status)} if "governance" in status else {}),
         **{name: status[name] for name in ("accepted", "followUp", "backtest") if status.get(name)},
+        **(
+            {"logOnly": True, "observed": None, "error": "", "outage": ""}
+            if is_log_only(body)
+            else {}
+        ),
     }
 
 
 ROLES = ("stable", "candidate", "previous")
+
+
+def is_log_only(body: Object) -> bool:
+    """Return whether Sluice knows a deployment only from logs."""
+    return bool((body["spec"].get("backend") or {}).get("type") == BackendType.EXTERNAL)
 
 
 def _describe_governance(status: Mapping[str, Any]) -> dict[str, Any]:
@@ -196,7 +207,9 @@ def _condition_to_dict(condition: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _attempt_to_dict(past: Mapping[str, Any]) -> dict[str, Any]:
-    return {
+    is_logged = past["revision"]["uri"].startswith(EXTERNAL_PREFIX)
+    shown = {"recommendation": show_log_outcome(past["outcome"], past.get("code", ""))}
+    return (shown if is_logged else {}) | {
         "attempt": past["number"],
         "revision": past["revision"]["name"],
         "uri": past["revision"]["uri"],

@@ -8,7 +8,7 @@ from typing import Any, Final, NoReturn
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.server import get_model_uri
-from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, Outcome, Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import parse_alias
@@ -291,7 +291,11 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
     if _awaits_alias(body, model):
         return False
     is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
-    is_ended = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
+    is_ended = (
+        view["phase"] in {Phase.ROLLED_BACK, NOT_RECOMMENDED}
+        and is_over(view)
+        and find_attempt(body, model)
+    )
     if not is_leaving and (_is_superseded(body, model) or (is_ended and not is_stable)):
         _raise_ending(body, view, model)
     return False
@@ -308,6 +312,8 @@ def _check_can_start(view: RolloutView, model: Model | None) -> None:
 
 
 def _stable_has_all_traffic(view: RolloutView) -> bool:
+    if view.get("logOnly"):  # only a recommendation can be awaited
+        return is_over(view)
     if view["stable"] not in view["ready"] or view["outage"] or view["observed"] is None:
         return False
     return not view["weight"] and set(view["observed"]["weights"]) == {view["stable"]}
@@ -322,6 +328,8 @@ def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
         is_latest = past["number"] == view["attempt"]
         if past.get("code") == "GateHarm" and is_latest and (gate := find_deciding_gate(body)):
             cause = f"Gate {gate['name']} proved that {describe_gate(gate).text}"
+        if view.get("logOnly"):
+            raise RolloutError(f"{subject} is not recommended: {cause}", code="RolledBack")
         raise RolloutError(
             f"{subject} was rolled back: {cause}. {describe_exposure(past['peakWeight'])} Call"
             " `explain()` for the evidence, or `retry()` to roll it out again",

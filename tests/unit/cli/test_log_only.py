@@ -1,0 +1,47 @@
+"""What the commands and the console say about a deployment in log-only mode."""
+
+import re
+
+import pytest
+from sluice.services.installation.target import Target
+from sluice_operator.laptop.lock import hold_lock
+from support.cli.command_line import sluice
+from support.console.client import open_console
+from support.log_only import open_site
+
+pytestmark = pytest.mark.slow
+CLAIMS = re.compile(
+    r".*(?:promot(?:ed|ion|ing)|roll(?:ed|s|ing) ?back|(?:all|of|and) traffic).*", re.IGNORECASE
+)
+COMMANDS = ("rollout get fraud", "rollout list", "rollout explain fraud")
+PAGES = ("/", "/deployments/default/fraud", "/deployments/default/fraud/history")
+
+
+@pytest.mark.parametrize(("flipped", "code"), [(0.002, 0), (0.2, 2)])
+def test_screens_recommend_and_claim_nothing_about_traffic(tmp_path, flipped, code):
+    with open_site(tmp_path / ".sluice") as site, hold_lock(site.home):
+        site.apply()
+        site.shadow(flipped)
+        home = ("--home", site.home.root)
+        texts = [sluice(tmp_path, *one.split(), *home).stdout for one in COMMANDS]
+        assert not sluice(tmp_path, "rollout", "replay", "fraud", *home).returncode
+        with open_console(Target(home=site.home.root)) as console:
+            texts += [re.sub(r"<[^>]*>", "", console.get(one).text) for one in PAGES]
+        watched = sluice(tmp_path, "rollout", "watch", "fraud", "--exit-code", *home)
+
+    assert all("recommend" in one.lower() for one in texts)
+    assert not CLAIMS.findall("\n".join([*texts, watched.stdout]))
+    assert watched.returncode == code
+
+
+@pytest.mark.parametrize(
+    "options",
+    ["--classes a,b --positive b --objective detect", "--objective amount --random-split"],
+)
+def test_drafted_manifest_has_a_plan(tmp_path, options):
+    words = f"rollout init fraud --log-only --candidate-version 2 {options}"
+    drafted = sluice(tmp_path, *words.split())
+    planned = sluice(tmp_path, "rollout", "plan", "-f", "fraud.yaml")
+
+    assert drafted.returncode == planned.returncode == 0, drafted.stderr + planned.stderr
+    assert not CLAIMS.findall(planned.stdout)

@@ -1,0 +1,96 @@
+"""The buffer and the thread of `PredictionLogger`."""
+
+import json
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import numpy as np
+import pandas as pd
+import pytest
+from sluice_client import LogStats, PredictionLogger
+from support.eventually import eventually
+
+
+class Receiver:
+    def __init__(self, **options):
+        self.records, self.failure = [], None
+        http = httpx.Client(transport=httpx.MockTransport(self._respond))
+        self.logger = PredictionLogger("ledger.invalid", http_client=http, **options)
+
+    def log(self, request_id, prediction=1, version="1", **more):
+        self.logger.log("m", version=version, request_id=request_id, prediction=prediction, **more)
+
+    def _respond(self, request):
+        if self.failure or request.url.params["version"] != "1":
+            return httpx.Response(self.failure or 409, text="<html>")
+        self.records += (records := json.loads(request.content)["records"])
+        rows = sum(np.size(one["prediction"]) for one in records)
+        return httpx.Response(200, json={"new": rows, "refused": []})
+
+
+@pytest.mark.parametrize("status", [200, 401, 503])
+def test_logs_outlast_an_outage(status, caplog):
+    receiver = Receiver()
+    receiver.failure = status
+    receiver.log("a")
+    receiver.logger.flush(0)
+    eventually(lambda: "retry" in caplog.text, within=5)
+    receiver.failure = None
+    assert receiver.logger.flush() == LogStats(sent=1)
+
+
+def test_unknown_version_fills_the_buffer_at_its_own_cost(caplog):
+    receiver = Receiver(max_bytes=10_000)
+    receiver.log("kept")
+    receiver.log(range(1000), [1] * 1000, version="typo")
+    assert receiver.logger.flush(0).pending < 60
+    assert "buffer is full" in caplog.text
+    eventually(lambda: receiver.logger.stats.sent, within=5)
+    receiver.logger.close(0)
+    assert receiver.logger.stats == LogStats(sent=1, dropped=1000)
+
+
+def test_threads_share_a_logger():
+    receiver = Receiver()
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(receiver.log, range(3000)))
+    assert receiver.logger.flush() == LogStats(sent=3000)
+    assert len({one["request_id"] for one in receiver.records}) == 3000
+
+
+def test_long_array_is_copied_and_keeps_its_row_numbers():
+    receiver, values = Receiver(), np.arange(450)
+    receiver.log("a", values, score=pd.DataFrame({"no": values * 0, "yes": 1}))
+    values[:] = 0
+    receiver.logger.flush()
+    firsts = [(one["row"], one["prediction"][0], one["score"][0]) for one in receiver.records]
+    assert firsts == [(row, row, [0, 1]) for row in (0, 200, 400)]
+
+
+PROGRAM = """
+import asyncio, json, multiprocessing, os, sys, httpx
+from sluice_client import PredictionLogger
+def respond(request):
+    ids = [one["request_id"] for one in json.loads(request.content)["records"]]
+    print(*ids, flush=True)
+    return httpx.Response(200, json={"new": len(ids), "refused": []})
+logger = PredictionLogger(http_client=httpx.Client(transport=httpx.MockTransport(respond)))
+def log(key):
+    logger.log("m", version=1, request_id=key, prediction=1)
+async def handle():
+    log("task")
+log("parent")
+if not os.fork():
+    sys.exit(log("fork"))
+os.wait()
+(worker := multiprocessing.get_context("fork").Process(target=log, args=["worker"])).start()
+worker.join()
+asyncio.run(handle())
+"""
+
+
+def test_each_process_sends_its_own_logs_once_at_exit():
+    output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
+    assert sorted(output.split()) == ["fork", "parent", "task", "worker"]
