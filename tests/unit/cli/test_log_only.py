@@ -1,13 +1,15 @@
 """What the commands and the console say about a deployment in log-only mode."""
 
+import json
 import re
 
 import pytest
 from sluice.services.installation.target import Target
+from sluice_core.api.load import parse
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.client import open_console
-from support.log_only import open_site
+from support.log_only import build_manifest, open_site
 
 pytestmark = pytest.mark.slow
 CLAIMS = re.compile(
@@ -45,3 +47,13 @@ def test_drafted_manifest_has_a_plan(tmp_path, options):
 
     assert drafted.returncode == planned.returncode == 0, drafted.stderr + planned.stderr
     assert not CLAIMS.findall(planned.stdout)
+
+
+def test_backend_type_cannot_change(tmp_path):
+    spec = {"model": {"uri": "models:/fraud/1"}, "strategy": {"type": "Canary"}}
+    (tmp_path / "fraud.yaml").write_text(json.dumps(build_manifest()))
+    with open_site(tmp_path / ".sluice") as site:
+        site.home.apply(parse(build_manifest() | {"spec": spec}))
+        refused = sluice(tmp_path, "apply", "-f", "fraud.yaml", "--home", site.home.root)
+
+    assert "cannot change to or from External" in refused.stderr

@@ -184,15 +184,6 @@ def test_deleted_deployment_accepts_no_logs(site):
     assert httpx.post(url, json={"records": []}).status_code == 409
 
 
-def test_backend_type_cannot_change(site):
-    site.apply()
-    spec = {"model": {"uri": "models:/fraud/1"}, "strategy": {"type": "Canary"}}
-
-    site.home.apply(parse(build_manifest() | {"spec": spec}))
-
-    assert "delete" in str(site.run()["conditions"])
-
-
 def test_governance_policy_holds_the_recommendation(site):
     site.apply()
     site.home.objects.put(GOVERNANCE_POLICY, policy_body())
