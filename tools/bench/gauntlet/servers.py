@@ -59,7 +59,7 @@ class Trial:
     is_equal: bool = False
     """Whether the candidate learned from other rows. Otherwise it has lost its first input."""
     segment: str = ""
-    """If set, the candidate instead inverts its answer where this input is 2 or more."""
+    """If set, the candidate is better overall, but inverted where this input is 2 or more."""
     batch: int = 10
 
 
@@ -148,7 +148,7 @@ def prepare(trial: Trial, given: Namespace) -> tuple[pd.DataFrame, pd.DataFrame,
         weights, bias = model.coef_.ravel().tolist(), model.intercept_.item()
         models.append({"names": names, "weights": weights, "bias": bias})
     if trial.segment:
-        models[1] = models[0] | {"segment": trial.segment}
+        models = [models[1], models[0] | {"segment": trial.segment}]
     if trial.framework == "fastapi":
         first, live = (one.assign(y=one["y"].map({0: "no", 1: "yes"})) for one in (first, live))
     return first, live, models

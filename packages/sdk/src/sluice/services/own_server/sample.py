@@ -203,7 +203,8 @@ def store_sample(package: ModelPackage, name: str, root: str, target: Target) ->
     if root:
         return _upload(package, f"{root.rstrip('/')}/{key}")
     with open_registry(target, Path(), None) as registry:
-        client, place = registry.connect(), RegistryLocation(tracking_uri=registry.uri, name=name)
+        client = registry.connect()
+        place = RegistryLocation(tracking_uri=registry.uri, name=name, alias="")
         experiment = client.get_experiment(find_or_create_experiment(client, place))
         return _upload(package, f"{experiment.artifact_location}/samples/{key}")
 

@@ -123,7 +123,7 @@ def _build_plan(
     own = {gate.name for gate in wanted.spec.gates}
     metrics = DELAYED_METRICS if spec.is_external else set(Metric)
     add = partial(add_builtin_gates, spec, CLASSIFICATION, metrics, objective=model.objective)
-    whole, viewed = add(), add(has_views=True)
+    whole, viewed = add(), add(has_views=spec.model.server is None)
     builtin, filled = whole.gates[len(spec.gates) :], fill_gate_defaults(spec, set(Metric))
     return {
         "name": wanted.metadata.name,
