@@ -20,14 +20,15 @@ spec:
     - name: baseline-hash
   metrics:
     - name: sluice-verdict
-      # Do not add `count`. Without consecutiveSuccessLimit, reaching it is a success.
       interval: 1m
       successCondition: result.verdict == "Safe"
       failureCondition: result.verdict == "Harm"
       consecutiveSuccessLimit: 1
       failureLimit: 0
-      # Pause the Rollout after 14 days of Pending.
-      inconclusiveLimit: 20160
+      # Pause the Rollout after 14 days of Pending. Keep inconclusiveLimit just below count,
+      # because reaching count is a success in releases that ignore consecutiveSuccessLimit.
+      count: 20160
+      inconclusiveLimit: 20159
       # Abort after an outage of about an hour. Errors are retried every 10 seconds.
       consecutiveErrorLimit: 360
       provider:

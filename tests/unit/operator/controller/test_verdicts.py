@@ -253,8 +253,7 @@ def test_the_argo_template_succeeds_only_on_safe():
     assert metric["successCondition"] == 'result.verdict == "Safe"'
     assert metric["failureCondition"] == 'result.verdict == "Harm"'
     assert (metric["failureLimit"], metric["consecutiveSuccessLimit"]) == (0, 1)
-    assert "count" not in metric
-    assert metric["interval"], "without an interval, Argo Rollouts uses a count of 1"
+    assert metric["inconclusiveLimit"] == metric["count"] - 1
     step = load("argo-rollout.yaml", "Rollout")["strategy"]["canary"]["steps"][-1]
     arguments = {one["name"]: one.get("valueFrom") for one in step["analysis"]["args"]}
     for side, source in {"candidate": "Latest", "baseline": "Stable"}.items():

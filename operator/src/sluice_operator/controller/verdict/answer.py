@@ -37,7 +37,7 @@ def find_verdict(body: Object, record: RunStatus, candidate: str, baseline: str)
         StatusFormatError: The status is damaged.
     """
     if _name_version(candidate) == _name_version(baseline):
-        text = f"The candidate and the baseline are both {candidate}; give it a new version"
+        text = f"The candidate and the baseline are both {candidate}; use a new version"
         return Answer("SameVersion", text)
     shown = body.get("status") or {}
     if is_deleted(body) or shown.get("observedGeneration") != generation(body):
@@ -99,7 +99,8 @@ def _check_baseline(baseline: str, uri: str) -> Answer | None:
         return Answer("FirstModel", "The candidate is the first model, so it has no baseline")
     if _matches(baseline, uri):
         return None
-    return Answer("OtherBaseline", f"Sluice's baseline is {_name_version(uri)}, not {baseline}")
+    text = f"The candidate is compared with {_name_version(uri)}, not with {baseline}"
+    return Answer("OtherBaseline", f"{text}; in log-only mode, set spec.model.baseline.version")
 
 
 def _matches(version: str, uri: str) -> bool:
