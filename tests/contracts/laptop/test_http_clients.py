@@ -67,6 +67,13 @@ def test_each_path_of_the_openapi_document_serves_its_examples_and_rejects_with_
         assert {http.post(path, json=body).status_code for body in bodies} == {200}
 
 
+def test_the_gateway_serves_verdicts(http):
+    path = "/v1/verdicts/default/loans?candidate=2&baseline=1"
+    assert http.get(path).json()["reason"] == "UnknownVersion"
+    assert http.get(f"{path}&expect=Safe").status_code == 409
+    assert http.get(path, headers={"origin": "https://shop.example.com"}).status_code == 401
+
+
 def test_a_label_sent_to_the_gateway_joins_its_prediction(laptop, http):
     request_id = http.post(INFER, json=RECORD).json()["id"]
     eventually(lambda: answers_to(laptop.home.root / "ledger.db", request_id))

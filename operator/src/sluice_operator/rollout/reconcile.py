@@ -108,6 +108,8 @@ class Intervals:
     """While waiting for the router or a model server."""
     idle: timedelta = timedelta(minutes=5)
     """While idle. Watches report any change."""
+    recommending: timedelta = timedelta(seconds=15)
+    """While late labels can overturn a recommendation, on which another controller may act."""
 
     def until_next_pass(self, decision: Decision) -> timedelta:
         """Return how long to wait after a decision."""
@@ -115,7 +117,8 @@ class Intervals:
         if decision.requeue_after == timedelta(0):
             return timedelta(0)
         if decision.requeue_after is None and status.drift_since is None:
-            return self.idle
+            is_open = status.follow_up and status.stable and status.stable.is_external
+            return min(self.idle, self.recommending) if is_open else self.idle
         steady = status.drift_since is None and status.unready_since is None
         return self.judging if steady and status.phase in JUDGING_PHASES else self.waiting
 

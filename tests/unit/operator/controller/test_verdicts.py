@@ -7,12 +7,18 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
+from sluice.services.server.labels import run_verdict_server
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import DEPLOYMENT, LEASE, MODEL_DEPLOYMENT, ROLLOUT_RUN, SECRET
+from sluice_ledger.records import Label
+from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.verdict.cluster import build_endpoint
 from sluice_operator.controller.verdict.workloads import VERSION_ANNOTATION
 from sluice_operator.kube.rbac import CANARY, REPLICA_SET, VERDICT_SECRET
+from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.reconcile import Intervals
+from support.log_only import open_site
 from support.operator.simulated_stage import SimulatedStage
 from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE
 
@@ -259,3 +265,29 @@ def test_the_argo_template_succeeds_only_on_safe():
     for side, source in {"candidate": "Latest", "baseline": "Stable"}.items():
         assert arguments[f"{side}-hash"] == {"podTemplateHashValue": source}
         assert f"args.{side}-hash" in metric["provider"]["web"]["jsonBody"][f"{side}ReplicaSet"]
+
+
+def test_corrected_labels_overturn_the_verdict_on_logs(tmp_path, http):
+    with open_site(tmp_path) as logs, run_verdict_server(logs.home, exposed=False) as port:
+
+        def read():
+            url = f"http://127.0.0.1:{port}/v1/verdicts/default/fraud?candidate=2&baseline=1"
+            return "{verdict} {reason}".format_map(http.get(url).json())
+
+        logs.apply()
+        ids, predictions = logs.draw(2000, error_rate=0)
+        stable = logs.flip(predictions, 0.1)
+        logs.log("1", ids, stable)
+        logs.log("2", ids, predictions, mirrored=True)
+        logs.run()
+        assert read() == "Safe GatesSafe"
+        status = parse_status(logs.home.rollouts.find("fraud"))
+        assert Intervals().until_next_pass(Decision(status=status)) == timedelta(seconds=15)
+        logs.ledger.append_labels(
+            Label(request_id=str(one), row=0, label=str(label), at=logs.now, correction=True)
+            for one, label in zip(ids, stable, strict=True)
+        )
+        logs.run()
+        assert read() == "Harm Overturned"
+        logs.apply("2", "0")
+        assert read() == "Pending OtherBaseline"
