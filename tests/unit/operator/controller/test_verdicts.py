@@ -288,6 +288,8 @@ def test_corrected_labels_overturn_the_verdict_on_logs(tmp_path, http):
             for one, label in zip(ids, stable, strict=True)
         )
         logs.run()
+        assert read() == "Pending Overturned", "recent corrections are provisional"
+        logs.run(600)
         assert read() == "Harm Overturned"
         logs.apply("2", "0")
         assert read() == "Pending OtherBaseline"
