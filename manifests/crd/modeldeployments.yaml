@@ -4382,7 +4382,7 @@ spec:
                       type: string
                       maxLength: 128
                     type:
-                      description: started, waiting, promoted, rolled_back or failed.
+                      description: started, waiting, promoted, rolled_back, failed, recommended or not_recommended.
                       type: string
                       maxLength: 128
                     time:

@@ -1,4 +1,4 @@
-"""The phases of a deployment, and the outcomes of its rollouts."""
+"""The phases of a deployment, the outcomes of its rollouts, and the actions on them."""
 
 from enum import StrEnum
 
@@ -56,3 +56,26 @@ LOG_WORDS = {
 def show_log_outcome(outcome: str, code: str) -> str:
     """Return the outcome of an attempt in log-only mode, given the code of its cause."""
     return LOG_WORDS.get("Adopted" if code == "FirstModel" else outcome, outcome)
+
+
+class ActionVerb(StrEnum):
+    """An action that a user can request for a rollout."""
+
+    PAUSE = "Pause"
+    """Pause the rollout at its current traffic. Guardrails stay active."""
+    RESUME = "Resume"
+    """End a pause and continue the step."""
+    PROMOTE = "Promote"
+    """Approve the step or end a pause, and continue with the next step."""
+    PROMOTE_FULL = "PromoteFull"
+    """Skip all remaining steps. Guardrails stay active."""
+    SKIP_STEP = "SkipStep"
+    """Skip to the next step without the proof that the current one waits for."""
+    ABORT = "Abort"
+    """Roll the candidate back."""
+    RETRY = "Retry"
+    """Retry a revision that was rolled back, or a first model that failed."""
+    UNDO = "Undo"
+    """Return to the previous stable revision."""
+    ACCEPT = "Accept"
+    """Accept the trade-offs that the gates report for this candidate."""

@@ -13,6 +13,7 @@ from pydantic import Field
 from sluice_core.api.server import Server
 from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
+from sluice_core.phase import ActionVerb as ActionVerb  # noqa: PLC0414 - exported with Action
 from sluice_core.tally import ModelObjective, ReviewQuery, Tally, TallyQuery, Unpaired
 
 REGISTRY_PREFIX = "models:/"
@@ -459,29 +460,6 @@ class Verdict(StrEnum):
     HARM = "Harm"
     SAFE = "Safe"
     INCONCLUSIVE = "Inconclusive"
-
-
-class ActionVerb(StrEnum):
-    """An action that a user can request for a rollout."""
-
-    PAUSE = "Pause"
-    """Pause the rollout at its current traffic. Guardrails stay active."""
-    RESUME = "Resume"
-    """End a pause and continue the step."""
-    PROMOTE = "Promote"
-    """Approve the step or end a pause, and continue with the next step."""
-    PROMOTE_FULL = "PromoteFull"
-    """Skip all remaining steps. Guardrails stay active."""
-    SKIP_STEP = "SkipStep"
-    """Skip to the next step without the proof that the current one waits for."""
-    ABORT = "Abort"
-    """Roll the candidate back."""
-    RETRY = "Retry"
-    """Retry a revision that was rolled back, or a first model that failed."""
-    UNDO = "Undo"
-    """Return to the previous stable revision."""
-    ACCEPT = "Accept"
-    """Accept the trade-offs that the gates report for this candidate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,7 +26,7 @@ from sluice_core.api.crd import (
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.schema import Node
 from sluice_core.api.validation.monitor import ACTION_INDEXES
-from sluice_core.types import ActionVerb
+from sluice_core.phase import ActionVerb
 
 _READ = ["get", "list", "watch"]
 _WRITE = ["create", "delete", "deletecollection", "patch", "update"]

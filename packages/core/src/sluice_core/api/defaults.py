@@ -158,7 +158,8 @@ def _require_slo(spec: Spec) -> Spec:
     analyses = [(place, step.analysis) for place, step in enumerate(steps) if step.analysis]
     if names and analyses and all(set(names).isdisjoint(one.gates) for _, one in analyses):
         place, first = analyses[0]
-        steps[place] = Step(analysis=first.model_copy(update={"gates": (*first.gates, names[0])}))
+        analysis = first.model_copy(update={"gates": (*first.gates, names[0])})
+        steps[place] = steps[place].model_copy(update={"analysis": analysis})
     strategy = spec.strategy.model_copy(update={"steps": tuple(steps)})
     return spec.model_copy(update={"strategy": strategy, "gates": gates})
 

@@ -8,7 +8,7 @@ from pydantic import Field
 from sluice_core.api.base import ApiModel, ObjectMeta, StatusModel
 from sluice_core.api.scalars import Name
 from sluice_core.api.status import Instant, Text, Word
-from sluice_core.types import ActionVerb
+from sluice_core.phase import ActionVerb
 
 
 class ActionState(StrEnum):
