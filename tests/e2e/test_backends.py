@@ -1,10 +1,18 @@
 """Both backends on the node: the client contract, moves between them, and ordinary trouble."""
 
+import time
+from base64 import b64decode
+from contextlib import closing
+from functools import partial
+from uuid import uuid4
+
 import pytest
+from sluice_client import PredictionLogger
 from support.charts.helm import HelmError
 from support.eventually import eventually
 from support.gateway.client_contract import ClientContract, ClientSite
 from support.nodes.load import Load
+from support.nodes.site import Site
 from support.stack.backends import HALF, install_cluster
 from support.stack.image_pod import kubectl
 from support.stack.installation import BACKEND, NAMESPACE
@@ -92,43 +100,48 @@ class TestTrouble:
         served.until_phase("RolledBack")
 
 
-class TestOwnServers:
+@pytest.fixture(scope="class")
+def own(cluster, request):
     """A FastAPI application that knows nothing of Sluice, with the default backend type."""
+    with start_servers() as image, cluster.deployment(request.cls.NAME, "SeldonV2") as served:
+        own = OwnServer(served=served, image=image)
+        own.apply_url("first")
+        assert served.until_phase("Healthy")["backend"] == "Kubernetes"
+        yield own
 
-    @pytest.fixture(scope="class")
-    @classmethod
-    def own(cls, cluster):
-        with start_servers() as image, cluster.deployment("own", "SeldonV2") as served:
-            own = OwnServer(served=served, image=image)
-            own.apply_url("first")
-            assert served.until_phase("Healthy")["backend"] == "Kubernetes"
-            yield own
+
+class TestOwnServers:
+    NAME = "own"
 
     def test_an_unlisted_host_gets_no_object(self, own):
         own.apply_url("unlisted", url="http://regions:8081")
         status = own.until_outcome("RolledBack")
         assert "seldon.relay.allowedHosts" in status["message"]
-        assert status["history"][-1]["revision"]["name"] not in str(list_objects("own"))
+        assert status["history"][-1]["revision"]["name"] not in str(list_objects(self.NAME))
 
     def test_a_worse_image_is_rolled_back_on_labels(self, own):
         own.apply_image("worse", env=[{"name": "MODEL", "value": "guessing"}])
         assert "accuracy" in own.judge("RolledBack")["message"]
 
-    def test_more_a_worse_url_is_rolled_back_on_labels(self, own):
+
+class TestMoreServers:
+    NAME = "more"
+
+    def test_a_worse_url_is_rolled_back_on_labels(self, own):
         own.apply_url("guessing")
         assert "accuracy" in own.judge("RolledBack")["message"]
 
-    def test_more_a_secret_must_list_the_host(self, own):
+    def test_a_secret_must_list_the_host(self, own):
         own.write_secret(SLUICE_RELAY_TOKEN="open")
         own.apply_url("locked", secretName="regions")
         assert "SLUICE_RELAY_HOSTS" in own.until_outcome("RolledBack")["message"]
 
-    def test_more_an_equal_url_with_a_secret_is_promoted(self, own):
+    def test_an_equal_url_with_a_secret_is_promoted(self, own):
         own.write_secret(SLUICE_RELAY_TOKEN="open", SLUICE_RELAY_HOSTS=URL)
         own.apply_url("marked", url=f"{URL}/locked", secretName="regions")
         own.judge("Promoted")
 
-    def test_more_a_stable_server_that_is_down_without_traffic(self, own):
+    def test_a_stable_server_that_is_down_without_traffic(self, own):
         own.served.until_phase("Healthy")
         kubectl("label", "pod", "regions", "app-", "-n", NAMESPACE)
         try:
@@ -137,27 +150,59 @@ class TestOwnServers:
             kubectl("label", "pod", "regions", "app=regions", "-n", NAMESPACE)
         own.served.until_phase("Healthy")
 
-    def test_more_an_image_that_never_listens(self, own):
+    def test_an_image_that_never_listens(self, own):
         own.apply_image("deaf", port=81)
         own.served.until(lambda status: "127.0.0.1:81" in status["CandidateReady"]["message"])
         own.apply_image("deaf", {"progressDeadline": "10s"}, port=81)
         assert "127.0.0.1:81" in own.until_outcome("RolledBack")["message"]
 
-    def test_more_an_image_that_cannot_be_pulled(self, own):
+    def test_an_image_that_cannot_be_pulled(self, own):
         own.apply_image("absent", image=f"acme/absent@sha256:{0:064}")
         own.served.until(lambda status: "ImagePull" in status["CandidateReady"]["message"])
 
-    def test_more_an_image_that_needs_root(self, own):
+    def test_an_image_that_needs_root(self, own):
         own.apply_image("root", command=["touch"], args=["/$(HOME)"])
         assert "'/$(HOME)': Read-only file system" in own.until_outcome("RolledBack")["message"]
 
-    def test_more_an_equal_image_is_promoted_and_restarts_without_errors(self, own):
+    def test_an_equal_image_is_promoted_and_restarts_without_errors(self, own):
         own.apply_image("equal", port=9000, args=["uvicorn", "app:app", "--port=9000"])
         selector = f"-lsluice.dev/revision={own.judge('Promoted')['stable']['name']}"
         old = kubectl("get", "pods", "-n", NAMESPACE, selector, "-oname")
         kubectl("rollout", "restart", "deployment", "-n", NAMESPACE, selector)
         while old in kubectl("get", "pods", "-n", NAMESPACE, selector, "-oname"):
             own.ask_and_label()
+
+
+def test_logs_lead_to_a_verdict(cluster):
+    def log_and_ask(version, predict):
+        labels = {uuid4().hex: row % 2 for row in range(200)}
+        log = partial(logger.log, served.name, request_id=[*labels])
+        log(version="1", prediction=[*labels.values()])
+        log(version=version, prediction=[predict(one) for one in labels.values()], mirrored=True)
+        logger.flush()
+        records = [{"request_id": k, "label": one, "at": time.time()} for k, one in labels.items()]
+        cluster.ledger.post("/v1/labels", json={"records": records}).raise_for_status()
+        answer = verdicts.get(f"{path}{version}", headers={"authorization": f"Bearer {token}"})
+        assert answer.raise_for_status().json()["verdict"] != "Pending", answer.text
+        return answer.json()["verdict"]
+
+    token, path = uuid4().hex, f"/v1/verdicts/{NAMESPACE}/logged?baseline=1&candidate="
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "sluice-verdict-tokens"}}
+    cluster.stack.apply(secret | {"stringData": {"argo": token}})
+    log_token = b64decode(cluster.stack.secret("sluice-ledger")["log-token"]).decode()
+    url = f"{cluster.ledger.base_url}?namespace={NAMESPACE}"
+    model = {"baseline": {"version": "1"}, "response": {"classes": ["0", "1"]}}
+    with (
+        cluster.deployment("logged", "External") as served,
+        Site(stack=cluster.stack).connect("sluice-operator-verdicts") as verdicts,
+        closing(PredictionLogger(url, token=log_token)) as logger,
+    ):
+        for version, predict, expected in (("2", lambda _: 1, "Harm"), ("3", int, "Safe")):
+            served.apply_model(model | {"version": version}, {"strategy": {"type": "Shadow"}})
+            assert (
+                eventually(partial(log_and_ask, version, predict), within=180, every=2) == expected
+            )
+        assert verdicts.get(f"{path}3").status_code == 401
 
 
 class TestClients(ClientContract):

@@ -128,6 +128,7 @@ PROBES = (
         "apply-patch+yaml",
     ),
     _patch("change helm's release", f"{CORE}/secrets/sh.helm.release.v1.sluice.v1", LABEL),
+    _patch("allow a host", f"{CORE}/podtemplates/sluice-model-url", LABEL),
     _patch("raise the quota", f"{CORE}/resourcequotas/team", {"spec": {"hard": {"pods": "99"}}}),
     _post(
         "bind a role",

@@ -30,6 +30,7 @@ from support.stack.training import Trainer
 SETTINGS = (
     f"global.backend={BACKEND or 'Both'}",
     "operator.replicas=1,operator.settings.checkpointSeconds=1",
+    f"operator.settings.verdictNamespaces={{{NAMESPACE}}}",
     "seldon.server.resources.requests.cpu=100m",
     *["seldon.relay.allowedHosts={regions:8080},seldon.relay.allowedImages={docker.io/acme}"]
     * (BACKEND != "SeldonV2"),

@@ -19,8 +19,11 @@ MODEL = {
 }
 SHADOW = {
     "strategy": {
-        "type": "Canary",
-        "steps": [{"mirror": {"percent": 100}}, {"analysis": {"maxDuration": "20m"}}],
+        "type": "Shadow",
+        "steps": [
+            {"mirror": {"percent": 100}},
+            {"analysis": {"gates": ["accuracy", "errors"], "maxDuration": "20m"}},
+        ],
     },
     "gates": [
         {"name": "accuracy", "metric": "Accuracy", "comparison": "Paired", "margin": "0.05"},
@@ -37,7 +40,7 @@ def start_servers() -> Iterator[str]:
     manifest = ("-n", NAMESPACE, "-f", str(FILES / "regions" / "server.yaml"))
     kubectl("apply", *manifest)
     yield subprocess.check_output([NODE, "digest", IMAGE], text=True).strip()
-    kubectl("delete", "--wait=false", *manifest)
+    kubectl("delete", "--now", *manifest)
 
 
 @dataclass(kw_only=True)

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from sluice.services.doctor.model_servers import check_model_servers
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.seldon import (
     RUNTIME,
@@ -130,6 +131,23 @@ def test_an_envoy_that_returns_an_error_is_a_failure():
     found = envoy((500, "out of memory"))
     assert found.status is CheckStatus.FAILURE
     assert found.next_command == "kubectl logs service/seldon-mesh --tail 50 --namespace sluice"
+
+
+def test_a_relay_whose_host_was_removed_from_the_list_is_a_warning():
+    def list_annotated(key, values):
+        items = ({"name": name, "annotations": {f"sluice.dev/{key}": one}} for name, one in values)
+        return {"items": [{"metadata": one} for one in items]}
+
+    templates = [("sluice-model-server", ""), ("sluice-model-url", "new.shop")]
+    workloads = [("old", "http://old.shop"), ("new", "http://new.shop"), ("package", "")]
+    answers = {
+        f"{NAMESPACED}/podtemplates": list_annotated("allowed", templates),
+        f"{NAMESPACED}/pods": {"items": []},
+        f"{APPS}/deployments": list_annotated("location", workloads),
+    }
+    with site_of(answers) as site:
+        (found,) = (one for one in check_model_servers(site) if one.status is not CheckStatus.OK)
+    assert (found.status, found.object) == (CheckStatus.WARNING, "deployment old")
 
 
 def test_checks_are_skipped_without_the_seldon_crds():
