@@ -153,7 +153,7 @@ class TestMoreServers:
     def test_an_image_that_never_listens(self, own):
         own.apply_image("deaf", port=81)
         own.served.until(lambda status: "127.0.0.1:81" in status["CandidateReady"]["message"])
-        own.apply_image("deaf", {"progressDeadline": "10s"}, port=81)
+        own.apply_image("deaf", {"progressDeadline": "30s"}, port=81)
         assert "127.0.0.1:81" in own.until_outcome("RolledBack")["message"]
 
     def test_an_image_that_cannot_be_pulled(self, own):

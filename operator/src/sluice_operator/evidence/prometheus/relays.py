@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from datetime import datetime
 from functools import lru_cache
+from math import isfinite
 
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import Labels
@@ -25,6 +26,6 @@ def read_cause(
 @lru_cache(maxsize=256)
 def _query(api: PrometheusClient, selector: str, _period: float) -> Mapping[Labels, float]:
     try:
-        return api.last(selector, api.now())
+        return api.last(selector, api.now(), isfinite)
     except PrometheusError:  # the status then has no cause
         return {}
