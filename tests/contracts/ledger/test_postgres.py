@@ -13,7 +13,7 @@ from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
-from sluice_ledger.queries import PairingQuery, RequestQuery
+from sluice_ledger.queries import LogStartQuery, PairingQuery, RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
 from support.ledger.pair_log import list_changes, paired, read_log
@@ -311,7 +311,8 @@ def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
 
     monkeypatch.setattr(PostgresSnapshot, "select", explain)
     for query in build_queries():
-        if not isinstance(query, RequestQuery | PairingQuery):  # these look up single requests
+        # these look up single requests, and the last one runs once per attempt
+        if not isinstance(query, RequestQuery | PairingQuery | LogStartQuery):
             ledger.query(query)
     assert len(plans) > 20
     for plan in plans:
