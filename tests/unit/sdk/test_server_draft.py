@@ -15,6 +15,7 @@ from sluice_core.api.load import load
 from sluice_package.extraction import Expression, PredictionReader, count_rows
 from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
+from sluice_package.segments import read_segments
 from support.serving.relay import ScriptedServer, respond
 
 URL, ROW = "http://old.invalid/v1/models/m:predict", {"age": 30, "town": "a"}
@@ -223,6 +224,13 @@ def test_a_sample_stores_no_ids(draft):
     draft(**SAMPLE | {"sample": TABLE.assign(town=TABLE["age"].map("key-{}".format))})
     (profile,) = Path().rglob("profile.json")
     assert "key-" not in profile.read_text()
+
+
+def test_whole_numbers_name_their_segments(draft):
+    draft(**SAMPLE | {"sample": TABLE.assign(age=[1, 2, None] * 200)}, slices="age")
+    (folder,) = Path("my home/samples").iterdir()
+    (column,) = read_segments(ModelPackage.open(folder))
+    assert column.assign([1, 2.0, 2.5, None]) == ["1", "2", "(other)", "(missing)"]
 
 
 def test_an_image_takes_its_port_from_the_url(draft):

@@ -107,8 +107,9 @@ class Sample:
         )
         write_atomically(folder / OBJECTIVE, objective.model_dump_json().encode())
         if given.slices:
+            whole = self._frame.convert_dtypes()  # a segment is 2, not 2.0
             columns = tuple(
-                define_segments(self._frame, name, is_input=True, protected=False)
+                define_segments(whole, name, is_input=True, protected=False)
                 for name in given.slices
             )
             write_atomically(
