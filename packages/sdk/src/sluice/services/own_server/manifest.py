@@ -3,6 +3,7 @@
 import math
 import shlex
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -162,11 +163,13 @@ def write_manifest(
     text = format_manifest(target, name, server, file=file, **policy)
     with file.open("x", encoding="utf-8") as created:
         created.write(text)
+    if server.image and not target.is_cluster:  # local mode runs no images
+        target = replace(target, namespace="NAMESPACE")
     steps = format_next_steps(target, name, file, needs_token="access" in parse_value(text)["spec"])
     if server.log_only:
         call = f'log("{name}", version="{server.version or 1}", request_id=ID, prediction=VALUE)'
         return steps + f"\nthen call {call} on a sluice_client.PredictionLogger"
-    gateway = "GATEWAY" if target.is_cluster or server.image else "http://127.0.0.1:9000"
+    gateway = "GATEWAY" if target.is_cluster else "http://127.0.0.1:9000"
     return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
 
 
