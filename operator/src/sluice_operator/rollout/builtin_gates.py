@@ -9,7 +9,7 @@ from math import floor
 
 from sluice_core.api.defaults import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
-from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, Step, StrategyType
+from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
 from sluice_core.tally import ModelObjective
 
 from sluice_operator.rollout.gates import build_hypotheses
@@ -86,7 +86,8 @@ def _await_rejections(spec: Spec, rejections: Gate) -> Spec:
             break
         if step.analysis and strict.intersection(step.analysis.gates):
             names = (*step.analysis.gates, rejections.name)
-            steps[place] = Step(analysis=step.analysis.model_copy(update={"gates": names}))
+            analysis = step.analysis.model_copy(update={"gates": names})
+            steps[place] = step.model_copy(update={"analysis": analysis})
             break
     quick = rejections.model_copy(update={"confirm_bursts": False})
     gates = tuple(quick if one is rejections else one for one in spec.gates)
