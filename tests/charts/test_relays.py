@@ -72,12 +72,12 @@ def allow_hosts(world, entries):
     world.watch()
 
 
-def report_container(world, name, state):
+def report_container(world, name, state, *others):
     template = world.body(DEPLOYMENT, name_server(TWO.name))["spec"]["template"]
     metadata = template["metadata"] | {"name": "pod", "namespace": NAMESPACE}
     world.cluster.create(POD, template | {"metadata": metadata})
     world.cluster.paint(
-        POD, NAMESPACE, "pod", {"containerStatuses": [{"name": name, "state": state}]}
+        POD, NAMESPACE, "pod", {"containerStatuses": [{"name": name, "state": state}, *others]}
     )
     world.watch()
 
@@ -165,6 +165,13 @@ def test_an_image_that_ends_fails_with_the_cause(world, ending, words):
     world.run(canary(IMAGE))
     report_container(world, "image", {"terminated": ending})
     assert words in world.observe().failed[TWO.name]
+
+
+def test_the_log_of_an_image_that_has_served_is_not_quoted(world):
+    world.run(canary(IMAGE))
+    state = {"terminated": {"exitCode": 1, "message": "jane@example.com"}}
+    report_container(world, "image", state, {"name": "model-server", "started": True})
+    assert "exited with code 1; see" in world.observe().failed[TWO.name]
 
 
 def test_the_status_has_the_cause_of_a_waiting_relay(world):

@@ -223,6 +223,15 @@ def test_other_paths_are_uncounted_and_stay_below_the_base_url(relay, server, me
     assert relay.metric("sluice_requests_total", outcome="ok") == before
 
 
+def test_redirect_within_the_server_stays_on_the_gateway(relay, server):
+    inside = (f"{server.url}/base/docs/?a", "/base/docs/?a")
+    secure = f"{server.url.replace('http', 'https')}/base/docs"
+    for location in (*inside, secure, "/based/", "docs/", "//login.example/base/"):
+        server.script = respond(b"", 307, f"Location: {location}")
+        found = relay.client.get(f"{BASE}/docs").headers["location"]
+        assert found == (f"{BASE}/docs/?a" if location in inside else location)
+
+
 def test_large_bodies_beyond_the_memory_budget_wait_for_their_turn(relay, server):
     padding = b" " * (LIMIT - 100)
     server.script = respond(GOOD + padding)
@@ -246,8 +255,10 @@ def test_relay_waits_for_a_readable_response_and_reports_a_later_outage(tmp_path
     try:
         eventually(lambda: "Connection refused" in relay.read("waiting"), within=60)
         server = ScriptedServer(port)
-        server.script = respond(b'{"label": 1}', 200, "Connection: close")
+        server.script = respond(json.dumps(ROW).encode(), 422, "Connection: close")
         with server:
+            eventually(lambda: '{"age": *, "town": "*"}' in relay.read("waiting"), within=20)
+            server.script = respond(b'{"label": 1}', 200, "Connection: close")
             eventually(lambda: "`y` matches nothing" in relay.read("waiting"), within=20)
             assert relay.status("/v2/health/ready") != 200
             server.script = respond(GOOD, 200, "Connection: close")

@@ -17,6 +17,8 @@ SCORE = {"score": "@", "classes": ["no", "yes"]}
 THREE = {"score": "@", "classes": ["a", "b", "c"]}
 TEXT = {"prediction": "[].label", "confidence": "[].score", "classes": ["NEG", "POS"]}
 BOTH = {"prediction": "y", "score": "p", "classes": ["0", "1"]}
+RANKED = [{"label": "yes", "score": 0.75}, {"label": "no", "score": 0.25}]
+ZERO_SHOT = {"labels": ["yes", "no"], "scores": [0.75, 0.25]}
 COLUMNS = {"a": [1, 3], "b": [2, 4]}
 
 
@@ -37,6 +39,13 @@ COLUMNS = {"a": [1, 3], "b": [2, 4]}
         (SCORE | {"threshold": "0.25"}, 0.25, (), ["yes"], [0.25]),
         (SCORE | {"positive": "no"}, 0.75, (), ["no"], [0.75]),
         (THREE, [0.2, 0.3, 0.5, 0.6, 0.3, 0.1], (), ["c", "a"], [0.5, 0.6]),
+        (SCORE | {"score": "[*][*].score"}, [RANKED, RANKED[::-1]], {2}, ["yes"] * 2, [0.75] * 2),
+        (SCORE | {"score": "[*].score"}, RANKED, {1}, ["yes"], [0.75]),
+        (SCORE | {"score": "scores"}, ZERO_SHOT, {1}, ["yes"], [0.75]),
+        (SCORE | {"score": "scores"}, ZERO_SHOT, {2}, ["yes", "no"], [0.75] * 2),
+        (SCORE | {"score": "score"}, {"label": "no", "score": [0.75, 0.25]}, {1}, ["no"], [0.75]),
+        (SCORE, [[["yes", 0.75], ["no", 0.25]]], {1}, ["yes"], [0.75]),
+        ({"prediction": "[*].y | [0]"}, [{}, {"y": 2}], {1}, [2.0], None),
         (TEXT, [{"label": "NEG", "score": 0.9}], {1}, ["NEG"], [0.9]),
         (BOTH, {"y": 0, "p": 0.75}, (), ["0"], [0.25]),
     ],
@@ -52,6 +61,8 @@ def test_predictions_are_read(response, document, rows, predictions, confidences
         (BOTH, {"error": "busy"}, (), "NothingSelected"),
         (CLASS, [], (), "NothingSelected"),
         ({"prediction": "abs(@)"}, "text", (), "NothingSelected"),
+        ({"prediction": "[*].y"}, [{}], (), "NothingSelected"),
+        ({"prediction": "a.b[*].y"}, {"a": {"b": [{"y": None}, {"y": 2}]}}, (), "InvalidAmount"),
         (CLASS, [1], {2}, "WrongPredictionCount"),
         (BOTH, {"y": [0, 1], "p": [0.5]}, (), "WrongPredictionCount"),
         *((CLASS, [one], (), "UnlistedClass") for one in (2, None, math.nan, {}, [0, 1])),
@@ -105,6 +116,7 @@ def test_rows_of_another_width_are_unreadable():
     ("request_body", "counts"),
     [
         ({"a": 1}, {1}),
+        ({"examples": [{"a": 1}] * 2}, {2}),
         ({"instances": [[1, 2, 3]] * 2}, {2}),
         ({"inputs": [{"shape": [2, 3], "data": [0] * 6}]}, {2}),
         ({"batch": {"texts": ["a", "b", "c"]}}, {1, 3}),
@@ -112,3 +124,11 @@ def test_rows_of_another_width_are_unreadable():
 )
 def test_row_counts_are_guessed_without_an_expression(request_body, counts):
     assert guess_row_counts(request_body) == counts
+
+
+@pytest.mark.parametrize("text", ["jane@example.com", "Jane Doe", "C-102938", "LABEL_1"])
+def test_cause_quotes_only_text_that_looks_like_a_class_or_a_field(text):
+    for document in ({"y": text}, {text: 1}):
+        with pytest.raises(UnreadableBodyError) as raised:
+            PredictionReader(BOTH).read(document)
+        assert (text in str(raised.value)) == (text == "LABEL_1")

@@ -150,7 +150,12 @@ def _describe_exit(pod: Object, container: str, ended: Object) -> str:
         return f"the Pod {name} ran out of memory; raise {setting}"
     logs = f"see `kubectl logs -n {namespace_of(pod)} {name} -c {container} --previous`"
     if container == IMAGE:
-        return f"the image exited with code {ended.get('exitCode')}{_quote_log(ended)}; {logs}"
+        # Once it serves, its log may quote requests, which must not reach the audit log.
+        has_served = any(
+            one["name"] == SERVER and one.get("started") for one in list_containers(pod)
+        )
+        quote = "" if has_served else _quote_log(ended)
+        return f"the image exited with code {ended.get('exitCode')}{quote}; {logs}"
     if errors := re.findall(r"^error: (.+)", ended.get("message", ""), re.MULTILINE):
         return f"Pod {name}: {errors[-1]}"
     return f"the Pod {name} crashed with exit code {ended.get('exitCode')}; {logs}"

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import jmespath
 from jmespath.functions import Functions
+from jmespath.visitor import TreeInterpreter
 
 from sluice_package.errors import PackageError
 from sluice_package.portable.problems import format_names, format_value
@@ -23,7 +24,10 @@ ROUNDING: Final = 0.01
 _FLOAT_ERROR: Final = 1e-5
 _BINARY: Final = 2
 _TRUTHS: Final = {"false": "0", "true": "1"}
-_ENVELOPES: Final = ("instances", "dataframe_records", "dataframe_split")
+_ENVELOPES: Final = ("instances", "examples", "dataframe_records", "dataframe_split")
+_NAME: Final = re.compile(r"(?!.*\d{4})[\w<>=.+-]{0,32}")
+"""Other text of a body may be personal data, and causes reach the audit log."""
+_INTERPRETER: Final[Any] = TreeInterpreter()
 
 
 class InvalidExpressionError(PackageError):
@@ -45,14 +49,14 @@ class Expression:
         """
         self.name = f"{field} `{text}`"
         try:
-            self._compiled = jmespath.compile(text)
-            tree: Any = self._compiled.parsed
+            tree: Any = jmespath.compile(text).parsed
             _check_functions(tree)
         except (ValueError, RecursionError) as error:
             problem = str(error).partition("\n")[0].removesuffix(", for expression:").rstrip(":")
             raise InvalidExpressionError(
                 f"{self.name} is not valid JMESPath: {problem}", code="InvalidExpression"
             ) from error
+        self._tree = tree
         self._key = tree["value"] if tree["type"] == "field" else None
 
     def select(self, document: Any) -> Any:
@@ -65,15 +69,30 @@ class Expression:
             if self._key is not None and type(document) is dict:
                 found = document.get(self._key)
             else:
-                found = self._compiled.search(document)
+                found = _search(self._tree, document)
         except (ValueError, TypeError, ArithmeticError, RecursionError) as error:
             problem = f"{self.name} fails with {type(error).__name__}"  # its text quotes the body
             raise UnreadableBodyError(problem, code="NothingSelected") from None
         if found is None:
-            keys = list(document) if type(document) is dict else ()
+            keys = list(filter(_NAME.fullmatch, document)) if type(document) is dict else ()
             where = f" in an object with {format_names(keys)}" if keys else ""
             raise UnreadableBodyError(f"{self.name} matches nothing{where}", code="NothingSelected")
         return found
+
+
+def _search(node: Any, value: Any) -> Any:
+    """Keep the nulls that a final projection would drop, so that later rows keep their places."""
+    if node["type"] in {"subexpression", "pipe"}:
+        for child in node["children"][:-1]:
+            value = _INTERPRETER.visit(child, value)
+        return _search(node["children"][-1], value)
+    if node["type"] != "projection":
+        return _INTERPRETER.visit(node, value)
+    source, each = node["children"]
+    if type(items := _INTERPRETER.visit(source, value)) is not list:
+        return None
+    found = [_search(each, one) for one in items]
+    return found if any(one is not None for one in found) else []
 
 
 def _check_functions(node: Any) -> None:
@@ -105,6 +124,9 @@ class PredictionReader:
             Expression(f"response.{name}", response[name]) if response.get(name) else None
             for name in ("prediction", "score", "confidence")
         )
+        labels, has_labels = re.subn(r"\bscore(s?)$", r"label\1", response.get("score") or "")
+        self._labels = Expression("response.score", labels) if has_labels else None
+        """Hugging Face sorts scores by value, so only the labels beside them show their classes."""
         declared = tuple(response.get("classes") or ())
         self.classes = spell_classes(declared)
         numbers = {number: one for one in self.classes if math.isfinite(number := _to_number(one))}
@@ -179,15 +201,22 @@ class PredictionReader:
         values, width = _list_values(score.select(document)), len(self.classes)
         is_flat = bool(values) and type(values[0]) not in {list, dict} and not len(values) % width
         has_pairs = len(values) not in rows and len(values) // width in rows
-        if is_flat and (width > _BINARY or has_pairs):
+        if is_split := is_flat and (width > _BINARY or has_pairs):
             values = _split(values, width)
         _check_count(score, len(values), rows)
+        if self._labels and values and type(values[0]) is list:
+            with suppress(UnreadableBodyError):
+                labels = _list_values(self._labels.select(document))
+                labels = _split(labels, width) if is_split else labels
+                if len(labels) == len(values):
+                    values = list(map(_pair_scores, labels, values))
         return list(map(self._read_score, values))
 
     def _read_score(self, value: Any) -> list[float]:
         width = len(self.classes)
-        if type(value) is dict:
-            named = {self._read_class(name): one for name, one in value.items()}
+        if type(value) is dict or (type(value) is list and value and all(map(_is_pair, value))):
+            pairs = value.items() if type(value) is dict else value
+            named = {self._read_class(name): one for name, one in pairs}
             value = [named.get(one, 0) for one in self.classes]
         if type(value) is not list and width == _BINARY:
             share = _read_probability(value)
@@ -206,6 +235,17 @@ class PredictionReader:
             return self.classes[shares.index(max(shares))]
         place = self._places[self.positive]
         return self.classes[place if shares[place] >= self._threshold else 1 - place]
+
+
+def _pair_scores(labels: Any, scores: Any) -> Any:
+    if type(labels) is type(scores) is list and len(labels) == len(scores):
+        return list(map(list, zip(labels, scores, strict=True)))
+    return scores
+
+
+def _is_pair(value: Any) -> bool:
+    """TensorFlow Serving's `:classify` has a `[label, score]` for each class."""
+    return type(value) is list and len(value) == _BINARY
 
 
 def _list_values(found: Any) -> list[Any]:
@@ -262,7 +302,9 @@ def _read_probability(value: Any) -> float:
 
 
 def _describe(value: Any) -> str:
-    """Quote only a single value, because a larger part may repeat the inputs."""
+    """Quote only a number or a name, because anything else may repeat the inputs."""
+    if type(value) is str and not _NAME.fullmatch(value):
+        return f"[{len(value)} characters]"
     if type(value) is list:
         return f"[{len(value)} values]"
     return "{…}" if type(value) is dict else format_value(value)

@@ -1,11 +1,18 @@
 """How two servers are compared, and that their rollout waits for readable responses."""
 
+from dataclasses import replace
+from datetime import UTC, datetime
+
 import pytest
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.phase import Outcome
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.rules.result import add_to_history
+from sluice_operator.rollout.status import Status
 
 MODEL = {"version": "2", "url": "http://b", "response": {"prediction": "y", "classes": ["0", "1"]}}
 SLOW = {"name": "slow", "metric": "LatencyExceedance"}
@@ -67,3 +74,17 @@ def test_inputs_are_compared_only_with_both_samples(old, new, names):
 def test_responses_to_the_same_example_are_compared(change, names):
     old, new = ({"inputs": None, "example": one} for one in (EXAMPLE, EXAMPLE | change))
     assert [one.name for one in compare(old, new).differences] == names
+
+
+@pytest.mark.parametrize(("classes", "kept"), [(2, 50), (1000, 7)])
+def test_history_of_large_settings_fits_in_an_object(classes, kept):
+    response = {"prediction": "y", "classes": [f"{one:030}" for one in range(classes)]}
+    spec = Spec.model_validate(
+        build_spec(SLOW).to_dict()
+        | {"model": MODEL | {"response": response}, "revisionHistoryLimit": 50}
+    )
+    status = Status(deployment="a", candidate=build_revision("a", spec))
+    for _ in range(50):
+        history = add_to_history(status, datetime.now(UTC), Outcome.ROLLED_BACK, "", spec)
+        status = replace(status, history=history)
+    assert len(status.history) == kept

@@ -12,6 +12,10 @@ from sluice_operator.rollout.anchor import choose_anchor
 from sluice_operator.rollout.losses import compute_losses
 from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback, Status
 
+MAX_HISTORY_BYTES = 256 << 10
+"""For the settings of servers, which each attempt repeats. etcd limits an object to 1.5 MiB."""
+_MIN_HISTORY = 3
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuleResult:
@@ -100,4 +104,7 @@ def add_to_history(
         losses=compute_losses(status, outcome),
         anchor=choose_anchor(spec, status, outcome),
     )
-    return (*status.history, attempt)[-spec.revision_history_limit :]
+    history = (*status.history, attempt)[-spec.revision_history_limit :]
+    servers = filter(None, (one.revision.server for one in history))
+    size = max((len(one.model_dump_json().encode()) for one in servers), default=1)
+    return history[-max(MAX_HISTORY_BYTES // size, _MIN_HISTORY) :]

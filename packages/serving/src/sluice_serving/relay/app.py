@@ -137,7 +137,18 @@ class RelayApp(ModelApp):
         seconds = self._request.timeout_seconds
         reply = await model.upstream.send(method, path + query, headers, body, seconds, returned)
         length = [one for one in reply.headers if one[0] == b"content-length" and method == "HEAD"]
-        return Reply(reply.status, _keep_end_to_end(reply.headers) + length, reply.body)
+        kept = [
+            (name, self._relocate(value, path + query) if name == b"location" else value)
+            for name, value in _keep_end_to_end(reply.headers)
+        ]
+        return Reply(reply.status, kept + length, reply.body)
+
+    def _relocate(self, location: bytes, requested: bytes) -> bytes:
+        """Keep the client on the gateway, unless a redirect to HTTPS would then be a loop."""
+        target = self._model.upstream.find_target(location)
+        if target is None or (target == requested and location.startswith(b"https:")):
+            return location
+        return self._base + target
 
     def _check_other_path(self, method: str, path: bytes) -> None:
         """Also reject the spellings of `..` that a server or its proxies may decode."""

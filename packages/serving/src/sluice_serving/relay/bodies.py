@@ -1,7 +1,8 @@
 """Parses a copy of a forwarded body, within the limits that protect the relay's memory."""
 
 import json
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import orjson
@@ -15,6 +16,7 @@ from sluice_serving.request_body import JSON_LENGTH_HEADER, fill_binary_data
 from sluice_serving.text import format_value
 
 _JSON_LENGTH = JSON_LENGTH_HEADER.encode()
+_WORD = re.compile(r"\w+")
 
 
 def parse_document(text: bytes, headers: Mapping[bytes, bytes]) -> Any:
@@ -36,6 +38,20 @@ def parse_document(text: bytes, headers: Mapping[bytes, bytes]) -> Any:
         problem = f"the body is not JSON ({len(text)} bytes with the content type {kind})"
         raise UnreadableBodyError(problem, code="InvalidJson") from None
     return document
+
+
+def hide_values(text: str, document: Any) -> str:
+    """Mask the words of a request's values in an error, because FastAPI and MLflow repeat them."""
+    words = set(_WORD.findall(" ".join(_spell_values(document))))
+    return _WORD.sub(lambda found: "*" if found[0] in words else found[0], text)
+
+
+def _spell_values(value: Any) -> Iterator[str]:
+    if type(value) in {list, dict}:
+        for one in value.values() if type(value) is dict else value:
+            yield from _spell_values(one)
+    else:
+        yield from (str(value), json.dumps(value))
 
 
 def _parse_json(text: bytes) -> Any:

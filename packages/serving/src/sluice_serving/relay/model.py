@@ -13,11 +13,13 @@ from typing_extensions import override
 
 from sluice_serving.asgi.settings import ModelSettings
 from sluice_serving.errors import HttpError, ServingError, SettingsError
+from sluice_serving.http_body import MAX_SMALL_BYTES
 from sluice_serving.http_response import JSON
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import INTERFACES
 from sluice_serving.relay.backlog import Backlog
+from sluice_serving.relay.bodies import hide_values, parse_document
 from sluice_serving.relay.credentials import Credentials, read_credentials
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
@@ -30,7 +32,7 @@ MAX_RETRY_SECONDS = 30.0
 """Test requests can have side effects, so the time between them doubles up to this limit."""
 WATCH_SECONDS = 2.0
 TLS_WATCH_SECONDS = 10.0
-MAX_QUOTED_BYTES = 250
+MAX_QUOTED_LENGTH = 250
 SUCCESSES, REDIRECTS, REJECTIONS = range(200, 300), range(300, 400), range(400, 500)
 RESPONSES = MemoryBudget(16 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
 
@@ -155,7 +157,8 @@ class RelayedModel(ServedModel):
             )
         if reply.status not in SUCCESSES:
             found = self.describe_status(reply.status)
-            text = " ".join(reply.body[:MAX_QUOTED_BYTES].decode(errors="replace").split())
+            text = " ".join(reply.body[:MAX_SMALL_BYTES].decode(errors="replace").split())
+            text = hide_values(text, parse_document(body, {}))[:MAX_QUOTED_LENGTH]
             problem = f"{found.problem} {text}".strip()
             error = UpstreamError(problem, hint=found.hint, code=found.code)
             raise self.hide_credentials(error, reply)

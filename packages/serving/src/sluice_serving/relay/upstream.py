@@ -5,6 +5,7 @@ General clients add headers, normalize paths, repeat requests and cost more CPU 
 
 import asyncio
 import os
+import re
 import ssl
 import time
 from collections import deque
@@ -69,6 +70,8 @@ class Upstream:
         self._base = parts.path.rstrip("/").encode()
         self._own = {b"host": parts.netloc.encode(), **credentials.headers}
         self._own_lines = b"".join(b"%b: %b\r\n" % pair for pair in self._own.items())
+        own = re.escape(parts.netloc.encode()), re.escape(self._base)
+        self._location = re.compile(rb"(?i:https?://%b)?%b(/(?!/).*)" % own)
         self._limit = read_body_limit()
         self._idle = deque[tuple[float, _Connection]]()
 
@@ -106,6 +109,11 @@ class Upstream:
         else:
             link.transport.abort()
         return reply
+
+    def find_target(self, location: bytes) -> bytes | None:
+        """Return the part of a `Location` below the base URL, or None if it leads elsewhere."""
+        found = self._location.fullmatch(location)
+        return found[1] if found else None
 
     async def check_connection(self) -> None:
         """Connect without sending a request.
