@@ -5,10 +5,11 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, closing
-from dataclasses import replace
+from dataclasses import asdict, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+from sluice.services.rollouts.view import list_notes
 from sluice_core.api.backends import name_server
 from sluice_core.api.server import Server
 from sluice_core.local.process import Process
@@ -119,7 +120,8 @@ def test_a_removed_entry_fails_the_candidate_and_is_reported_for_stable(world):
     allow_hosts(world, "")
     assert (set(world.observe().failed), world.observe().ready) == ({TWO.name}, {ONE.name})
     assert world.run(replace(ALONE, epoch=3)).routes == only(ONE.name)
-    assert world.engine().build_condition("churn", ALONE).reason == "ServerNotAllowed"
+    condition = asdict(world.engine().build_condition("churn", ALONE))
+    assert list_notes({"conditions": [condition]}) == [("not allowed", condition)]
     allow_hosts(world, "old.shop")
     assert world.engine().build_condition("churn", ALONE).status
 

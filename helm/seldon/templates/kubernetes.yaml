@@ -111,6 +111,10 @@ template:
           # A relay counts the failures of a brief outage. A longer one shows even without traffic.
           httpGet: {path: /v2/health/{{ eq $kind "server" | ternary "ready" "upstream" }}, port: http}
           periodSeconds: 5
+          {{- if ne $kind "server" }}
+          # By then, Prometheus has scraped the cause.
+          failureThreshold: 5
+          {{- end }}
           timeoutSeconds: 10
         livenessProbe:
           httpGet: {path: /v2/health/live, port: http}

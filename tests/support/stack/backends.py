@@ -34,7 +34,7 @@ SETTINGS = (
     "seldon.server.resources.requests.cpu=100m",
     *["seldon.relay.allowedHosts={regions:8080},seldon.relay.allowedImages={docker.io/acme}"]
     * (BACKEND != "SeldonV2"),
-    "seldon.relay.images.resources.requests.cpu=50m,seldon.networkPolicy.enabled=true",
+    "seldon.relay.images.resources.requests.cpu=50m",
 )
 HALF = {
     "strategy": {"type": "Canary", "ungated": True, "steps": [{"setWeight": 50}, {"pause": {}}]},

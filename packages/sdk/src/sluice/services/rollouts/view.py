@@ -279,6 +279,8 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     """
     limit = find_condition(view, "ScalingLimited")
     notes = [("scaling", limit | {"status": False})] if limit.get("status") else []
+    if (backend := find_condition(view, "BackendReady")).get("reason") == "ServerNotAllowed":
+        notes.append(("not allowed", backend))
     if (past := view.get("backtest")) and past["message"] not in view["message"]:
         note = {"type": "Backtest", "reason": past["verdict"], "message": past["message"]}
         notes.append(("backtest", note | {"status": past["verdict"] == "Safe"}))
