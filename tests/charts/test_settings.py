@@ -1,6 +1,7 @@
 """The charts set exactly the environment variables that the programs read."""
 
 import base64
+import json
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ from sluice_ledger.server.auth import Scope, TokenStore
 from sluice_ledger.server.settings import settings_of as ledger_settings
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.settings import settings_of as operator_settings
-from support.charts.helm import Object, alone, named, profile, rendered
+from support.charts.helm import CHARTS, Object, alone, named, profile, rendered, run
 
 SET_ELSEWHERE = {"identity", "kubeconfig", "bind", "ledger_token_file", "lease_namespace"}
 
@@ -118,6 +119,18 @@ def test_the_ledger_reads_its_defaults_from_the_chart() -> None:
 def test_the_ledger_reads_a_retention_period_that_is_set() -> None:
     objects = rendered(profile("kind", "ledger.settings.retentionDays=30"))
     assert ledger_settings(environment(objects, "sluice-ledger")).retention_days == 30
+
+
+def test_a_secret_without_the_log_token_does_not_block_an_upgrade(control_plane, namespace):
+    secret = json.dumps(named(rendered(alone("ledger"), namespace), "Secret", "sluice-ledger"))
+    control_plane.kubectl("create", "-f", "-", stdin=secret.replace("log-token", "other"))
+    values = alone("ledger", "global.generatePasswords=false", 'audit.existingSecret="own"')
+    text = run(
+        *("template", "sluice", str(CHARTS / "ledger"), "-n", namespace, *values.options),
+        *("--dry-run=server", "--kubeconfig", str(control_plane.kubeconfig)),
+    )
+    assert "erase-token:" in text
+    assert "log-token:" not in text
 
 
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:

@@ -12,8 +12,13 @@
 {{- if $scopes }}{{ $earlier = append $earlier (merge (dict "scopes" (splitList " " $scopes)) $entry) }}{{ end }}
 {{- $holders = append $holders (merge (dict "scopes" (append (splitList " " $scopes) (get $added $who) | compact)) $entry) }}
 {{- end }}
+{{- /* A Secret from version 0.2 lacks this token, which must not block an upgrade. */}}
+{{- $present := default dict (lookup "v1" "Secret" .Release.Namespace $name).data }}
+{{- $all := $holders }}
+{{- if or (hasKey $present "log-token") (ne (toString (.Values.global).generatePasswords) "false") }}
 {{- $_ := set $tokens "log-token" (include "sluice.kept" (list $ $name "log-token" 43)) }}
-{{- $all := append $holders (dict "name" "log" "scopes" (list "log") "sha256" (get $tokens "log-token" | b64dec | sha256sum)) }}
+{{- $all = append $holders (dict "name" "log" "scopes" (list "log") "sha256" (get $tokens "log-token" | b64dec | sha256sum)) }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -27,7 +32,7 @@ data:
   {{- toYaml $tokens | nindent 2 }}
   {{- /* During an upgrade, the old Pods reload their file, and would reject newer scopes.
          A new one is complete, because `helm template` also makes Secrets for `existingSecret`. */}}
-  {{- $stored := get (default dict (lookup "v1" "Secret" .Release.Namespace $name).data) "tokens.json" | b64dec }}
+  {{- $stored := get $present "tokens.json" | b64dec }}
   {{- $isOld := and (ne $stored "") (not (contains "operate" $stored)) }}
   tokens.json: {{ dict "tokens" (ternary $earlier $all $isOld) | toJson | b64enc }}
   tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
