@@ -14,7 +14,9 @@ from support.kube.control_plane import KUBERNETES_MODULE, kubernetes_version
 NODE = ROOT / "tools" / "node"
 SCRIPTS = (NODE / "node", *sorted((NODE / "parts").glob("*.sh")))
 FUNCTION = re.compile(r"^(\w+)\(\) \{.*?^\}$", re.MULTILINE | re.DOTALL)
-COMMANDS = frozenset({"up", "down", "status", "image", "base", "load", "build", "path", "kubectl"})
+COMMANDS = frozenset(
+    {"up", "down", "status", "image", "base", "load", "digest", "build", "path", "kubectl"}
+)
 COMMANDS |= {"disconnect", "reconnect", "kill"}
 
 
