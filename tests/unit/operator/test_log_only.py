@@ -192,3 +192,35 @@ def test_governance_policy_holds_the_recommendation(site):
 
     assert "GovernancePolicy" in status["message"]
     assert status["phase"] != "Recommended"
+
+
+@pytest.mark.parametrize("lost", [0, 1])
+def test_failures_below_the_limit_cannot_hide_a_rare_class(site, lost):
+    site.apply(model={"response": {"classes": ["0", "1", "2"]}})
+    ids = np.arange(1, 6001)
+    truth = np.where(ids % 500, ids % 2, 2)
+    site.label(ids, truth)
+    site.log("1", ids, truth)
+    site.log("2", ids, np.where(ids % 500 == lost, np.nan, truth), mirrored=True)
+    site.run()
+    site.restart()
+    status = site.run()
+    assert ("is recommended" if lost else "12 of the 12 rows") in status["message"]
+    assert status["phase"] == ("Recommended" if lost else "Shadowing")
+
+
+@pytest.mark.parametrize("reason", ["OtherVersion", "Incomplete"])
+def test_swapped_versions_and_an_unreadable_baseline_hold_the_evaluation(site, reason):
+    site.apply()
+    (ids, predictions), is_swapped = site.draw(2500), reason == "OtherVersion"
+    site.log("1", ids, np.where(is_swapped | (ids % 10 > 0), predictions, 7), mirrored=is_swapped)
+    site.log("2", ids, predictions, mirrored=not is_swapped)
+    status = site.run()
+    assert (status["phase"], read_ready(status)) == ("Shadowing", reason)
+
+
+def test_silence_during_an_evaluation_is_reported(site):
+    site.apply()
+    site.log("1", "a", 1)
+    site.log("2", "a", 1, mirrored=True)
+    assert "no served prediction" in site.run(4000)["message"]

@@ -25,6 +25,7 @@ from sluice_ledger.queries import LogCountsQuery, LogStartQuery, ServedAgesQuery
 
 from sluice_operator.controller.log_status import COMPLETE, NOT_DEPLOYED, RECEIVING, is_recommended
 from sluice_operator.controller.restore import parse_status
+from sluice_operator.evidence.class_coverage import ClassCoverage
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.message import Message
@@ -40,6 +41,7 @@ RENEWAL_SECONDS = 60
 """How often the policy is written again, in case the ledger was restored."""
 _SET_BASELINE = "name the version that serves in spec.model.baseline.version"
 _CHECK = "check the application's log for warnings from sluice_client"
+_RESTART = "to leave out earlier rows, abort and retry the rollout"
 
 
 @dataclass(slots=True)
@@ -49,6 +51,7 @@ class _Progress:
     policy: LogPolicy
     counts: LogCounts
     start: LogStart | None = None
+    coverage: ClassCoverage | None = None
     renew_at: float = 0.0
 
 
@@ -125,7 +128,38 @@ class _LogEngine:
         self._count(ledger, name, progress)
         if serving.code in {"OtherVersion", NOT_DEPLOYED} and not progress.counts.stable:
             return Message("OtherVersion", f"{serving}; {_SET_BASELINE}")
-        return self._assess_counts(progress.counts, ages)
+        found = self._assess_counts(progress.counts, ages)
+        if found.code != COMPLETE:
+            return found
+        if doubt := self._find_doubt(ledger, progress, ages):
+            return doubt
+        return Message(COMPLETE, str(serving)) if serving.code == "NoLogs" else found
+
+    def _find_doubt(
+        self, ledger: Ledger, progress: _Progress, ages: dict[str, int]
+    ) -> Message | None:
+        """Return why a shadow's pairs would mislead the gates, although there are enough."""
+        if self._is_split:
+            return None
+        stable, candidate = self._status.routing.revisions
+        old, new, counts = format_model(stable.uri), format_model(candidate.uri), progress.counts
+        if candidate.name in (active := _list_active(ages)) and stable.name not in active:
+            text = f"the logs show that your clients get {new} instead of the baseline, {old}"
+            remedy = "check `version` and `mirrored` in the logs, then abort and retry the rollout"
+            return Message("OtherVersion", f"{text}; {remedy}")
+        share = counts.stable_failed / (counts.stable + counts.stable_failed)
+        if share > self._failure_limit:
+            text = f"{old} has no valid prediction for {share:.0%} of its rows, which no gate sees"
+            remedy = "check model.response.classes, or log these requests for neither version"
+            return Message("Incomplete", f"{text}; {remedy}; {_RESTART}")
+        gap = progress.coverage and progress.coverage.find_gap(ledger)
+        return Message("Incomplete", gap) if gap else None
+
+    @property
+    def _failure_limit(self) -> float:
+        gates = (one for one in find_enforced_gates(self._spec) if one.metric is Metric.ERROR_RATE)
+        limits = (one.margin for one in gates if one.comparison is Comparison.ABSOLUTE)
+        return min(limits, default=SLO.margin)
 
     @cached_property
     def _revisions(self) -> dict[str, Revision]:
@@ -170,6 +204,8 @@ class _LogEngine:
                 ledger.query(replace(query, cursor=start.cursor)),
                 start,
             )
+            if (response := self._spec.model.response) and response.classes:
+                progress.coverage = ClassCoverage(name, stable, candidate, start.cursor)
             return
         sums = {key: value + getattr(old, key) for key, value in asdict(new).items()}
         progress.counts = LogCounts(**sums | {"cursor": new.cursor})
@@ -187,12 +223,13 @@ class _LogEngine:
         else:
             share = max(1 - counts.pairs / counts.stable, 0)
             text = f"{candidate} has no prediction for {share:.0%} of the rows of {stable}"
-        gates = (one for one in find_enforced_gates(self._spec) if one.metric is Metric.ERROR_RATE)
-        limits = (one.margin for one in gates if one.comparison is Comparison.ABSOLUTE)
-        if share <= (limit := min(limits, default=SLO.margin)):
-            return Message(COMPLETE, text)
+        if share <= (limit := self._failure_limit):
+            is_whole = not (share or self._is_split)
+            return Message(COMPLETE, "both versions log the same rows" if is_whole else text)
         remedy = _CHECK if self._is_split else "log both versions with the same request_id"
-        return Message("Incomplete", f"{text}, and the limit is {limit * 100:g}%; {remedy}")
+        return Message(
+            "Incomplete", f"{text}, and the limit is {limit * 100:g}%; {remedy}; {_RESTART}"
+        )
 
     def _assess_serving(self, ages: dict[str, int]) -> Message:
         stable, monitor = self._status.stable, self._spec.monitor
@@ -204,9 +241,11 @@ class _LogEngine:
         if limit and min(ages.values()) > limit.total_seconds():
             text = f"no served prediction has been logged for {format_duration(limit)}"
             return Message("NoLogs", f"{text}; {_CHECK}, or raise monitor.maxSilence")
-        active = [one for one, age in ages.items() if age < min(ages.values()) + HANDOVER_SECONDS]
+        active = _list_active(ages)
         versions = " and ".join(format_model(self._revisions[one].uri) for one in active)
         text = f"the logs show that your clients get {versions}"
+        if active[1:] and self._spec.strategy.type is StrategyType.SHADOW:
+            text += " (log unused predictions with mirrored=True)"
         if active != [stable.name] and is_recommended(self._status):
             return Message(NOT_DEPLOYED, text)
         if stable.name in active:
@@ -285,6 +324,10 @@ class _LogEngine:
         )
         start = self._source.connect().query(query).cursor
         return replace(gate, cursor=f"{start},{start},{users}")
+
+
+def _list_active(ages: dict[str, int]) -> list[str]:
+    return [one for one, age in ages.items() if age < min(ages.values()) + HANDOVER_SECONDS]
 
 
 def _describe(deployment: str, revision: Revision) -> LoggedVersion:

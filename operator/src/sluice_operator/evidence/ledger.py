@@ -47,6 +47,7 @@ from sluice_ledger.segments import CohortCounts, CohortSegments, request_segment
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
+from sluice_operator.evidence.class_coverage import ClassCoverage
 from sluice_operator.evidence.ledger_pairing import PairingChecks
 from sluice_operator.evidence.ledger_pairs import PairLog
 from sluice_operator.evidence.ledger_segments import (
@@ -602,6 +603,7 @@ class LedgerEvidence:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
         self._pairing = PairingChecks(clock)
+        self._coverage: dict[str, ClassCoverage] = {}
         self._ledger: Ledger | None = None
         self._tagged: dict[str, tuple[str, ...]] = {}
         """For each deployment, the revisions and columns of the last request for tags."""
@@ -689,12 +691,23 @@ class LedgerEvidence:
                 self._request_retention(self._ledger, name, question)
             read = pairs.read if question.tally else _find_query(question) or _refuse_metric
             window = read(self._ledger, name, question)
+            if gap := self._find_class_gap(self._ledger, name, question, window):
+                return question.no_data(gap)
             return self._pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
             return question.no_data(str(error))
         except (LedgerError, OSError) as error:
             self.close()
             return question.no_data(str(error), away=True)
+
+    def _find_class_gap(self, ledger: Ledger, name: str, gate: GateQuery, window: Window) -> str:
+        is_due = gate.copies is not None and gate.only_copies
+        if not (is_due and window.tally and gate.tally) or gate.tally.is_numeric:
+            return ""
+        new = ClassCoverage(name, gate.stable, gate.candidate, window.tally.since)
+        if self._coverage.setdefault(name, new).start != new.start:
+            self._coverage[name] = new
+        return self._coverage[name].find_gap(ledger, gate.copies or 0)
 
     def _request_retention(self, ledger: Ledger, name: str, question: GateQuery) -> None:
         """Make the ledger keep predictions until they are mature, unless its period is fixed."""

@@ -22,6 +22,7 @@ from sluice_operator.judge.segments import list_columns
 from sluice_operator.rollout.gates import (
     adapts_maturity,
     can_tally,
+    find_enforced_gates,
     get_costs,
     get_error_cap,
     get_gate_state,
@@ -29,6 +30,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.objective import AMOUNT, CLASSIFY
 from sluice_operator.rollout.reviews import build_review_queries
+from sluice_operator.rollout.servers import get_relayed
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import (
     format_rollout_id,
@@ -59,6 +61,10 @@ def build_queries(
     columns = {name: list_columns(state.evidence) for name, state in status.gates.items()}
     tagged = tuple(sorted({one for gate in spec.gates for one in columns.get(gate.name, ())}))
     reviews = build_review_queries(spec, status) if reviews is None else reviews
+    paired = (gate.name for gate in find_enforced_gates(spec) if can_tally(gate))
+    checking = next(paired, "") if status.mirror and get_relayed(status.candidate) else ""
+    errors = (gate for gate in spec.gates if checking and gate.metric is Metric.ERROR_RATE)
+    copies = max((get_gate_state(one, status).evidence.samples for one in errors), default=0)
     return tuple(
         GateQuery(
             gate=gate.name,
@@ -84,6 +90,7 @@ def build_queries(
             tagged=tagged if status.judged_revision else (),
             tally=build_tally_query(gate, status),
             since=since,
+            copies=copies if gate.name == checking else None,
             review=reviews.get(gate.name),
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,

@@ -4,7 +4,7 @@ import hashlib
 import json
 
 from sluice_core.api.server import Server
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.types import Revision
 
 
@@ -36,7 +36,7 @@ def use_revision(spec: Spec, revision: Revision) -> Spec:
 
 def use_baseline(spec: Spec, stable: Revision | None) -> Spec:
     """Return the spec with `model.baseline` as its model, until there is a stable revision."""
-    if stable or spec.model.baseline is None:
+    if stable or spec.model.baseline is None or spec.strategy.type is StrategyType.IMMEDIATE:
         return spec
     return spec.model_copy(update={"model": spec.model.first})
 

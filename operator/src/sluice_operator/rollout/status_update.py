@@ -30,6 +30,7 @@ from sluice_operator.rollout.sample_ratio import (
     find_steady_since,
 )
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
+from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.timers import clamp_times
@@ -243,7 +244,7 @@ def _unready_since(status: Status, seen: Observation) -> datetime | None:
     judged, has_traffic = status.judged_revision, status.weight or status.mirror
     if judged is None or not (has_traffic or status.phase is Phase.BAKING):
         return None
-    if judged.name in seen.serving.ready:
+    if judged.name in seen.serving.ready or find_retired_url(status, seen):
         return None
     if seen.serving.error:
         return status.unready_since

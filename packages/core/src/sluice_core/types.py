@@ -301,6 +301,10 @@ class GateQuery:
         default=None, repr=False
     )
     """Set if the gate can also be judged on rows from the review queue."""
+    copies: Annotated[int | None, Field(exclude_if=lambda one: one is None)] = field(
+        default=None, repr=False
+    )
+    """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
 
     def no_data(self, error: str, *, away: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""

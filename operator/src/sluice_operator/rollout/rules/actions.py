@@ -32,6 +32,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
+from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import end_interruption
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
 
@@ -281,6 +282,11 @@ def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> Rule
             "is not possible in log-only mode; name the version that serves in spec.model.baseline"
         )
         why = Message("NothingToUndo", text)
+        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    if url := find_retired_url(status, seen):
+        why = Message(
+            "NothingToUndo", f"is not possible while {url} is unavailable; start it first"
+        )
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, _format_cause(action))

@@ -22,6 +22,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
+from sluice_operator.rollout.servers import find_retired_url, get_relayed, is_correction, locate
 from sluice_operator.rollout.status import Status
 
 
@@ -48,12 +49,14 @@ def _format_serving(name: str) -> Message:
     return Message("Serving", f"{name} serves all requests", revision=name)
 
 
-def _format_waiting(name: str) -> Message:
-    return Message("WaitingForReady", f"Waiting for {name} to be ready", revision=name)
+def _format_waiting(name: str, why: str = "") -> Message:
+    text = f"Waiting for {name} to be ready" + (f": {why}" if why else "")
+    return Message("WaitingForReady", text, revision=name)
 
 
 def _end_bake_early(status: Status, wanted: Revision, seen: Observation) -> RuleResult | None:
-    if wanted.name in status.rejected:
+    is_blocked = status.previous == wanted and find_retired_url(status, seen)
+    if is_blocked or wanted.name in status.rejected:
         return None
     if status.previous == wanted:
         return undo_promotion(status, seen.now, _format_reverted(wanted), Outcome.REVERTED)
@@ -67,7 +70,7 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
     """The first model gets all traffic once it is ready, as there is nothing to compare it with."""
     if status.stable is not None:
         return None
-    wanted = build_revision(status.deployment, spec)
+    wanted = _choose_first_model(spec, status, seen)
     if status.candidate != wanted:
         number = status.attempt if status.history else 1  # log-only mode can start again
         first = replace(
@@ -84,6 +87,17 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
     if wanted.name in seen.serving.ready and seen.serving.routes == status.routing.routes:
         return _finish_first_model(spec, status, seen)
     return _wait_for_first_model(spec, status, seen)
+
+
+def _choose_first_model(spec: Spec, status: Status, seen: Observation) -> Revision:
+    """Keep a server that is starting, so that the next version is compared with it."""
+    wanted, first = build_revision(status.deployment, spec), status.candidate
+    old, new = get_relayed(first), get_relayed(wanted)
+    if not (first and old and new) or status.phase is not Phase.INITIALIZING or seen.clearance:
+        return wanted
+    is_declared = spec.model.baseline or spec.strategy.type is StrategyType.IMMEDIATE
+    is_next = old.version != new.version and (locate(old), old.image) != (locate(new), new.image)
+    return first if is_next and not is_declared else wanted
 
 
 def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -111,12 +125,17 @@ def _wait_for_first_model(spec: Spec, status: Status, seen: Observation) -> Rule
         return stay(status, status.message)
     waited = seen.now - status.since if status.since else spec.progress_deadline * 0
     reason = seen.serving.failed.get(name, "")
+    hint = ""
+    if server := get_relayed(status.candidate):
+        hint = f"; if version {server.version} is retired, name the current one in model.baseline"
     if not reason and waited <= spec.progress_deadline:
-        return stay(status, _format_waiting(name))
+        why = seen.serving.waiting.get(name, "") if server else ""
+        is_down = server and server.url and server.url.rstrip("/") in why
+        return stay(status, _format_waiting(name, why + hint if is_down else why))
     reason = reason or _format_late_start(spec, name, seen)
     failed = enter_phase(status, Phase.FAILED, seen.now)
     message = Message(
-        "Failed", f"{name} cannot serve requests: {reason}", revision=name, detail=reason
+        "Failed", f"{name} cannot serve requests: {reason}{hint}", revision=name, detail=reason
     )
     return with_event(failed, seen.now, "Failed", message, warning=True)
 
@@ -184,7 +203,8 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
     assert status.candidate is not None
     name = status.candidate.name
     if name in seen.serving.ready:
-        if status.going_back or spec.strategy.type is StrategyType.IMMEDIATE:
+        is_immediate = spec.strategy.type is StrategyType.IMMEDIATE
+        if status.going_back or is_immediate or is_correction(status, seen):
             return start_promotion(status, seen.now)
         if unseen := find_missing_sources(spec, seen.windows):
             return stay(status, format_missing_sources(name, unseen))

@@ -12,6 +12,7 @@ from sluice_operator.rollout.interface_changes import describe_new_input, find_u
 from sluice_operator.rollout.new_inputs import INPUT_PREFIX, may_mirror
 from sluice_operator.rollout.rules.actions import build_ignored_event, resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
+from sluice_operator.rollout.servers import is_correction
 from sluice_operator.rollout.status import PauseReason, Status
 
 MAX_SHOWN = 5
@@ -25,7 +26,7 @@ def hold_incompatible_candidate(spec: Spec, status: Status, seen: Observation) -
         return None
     if pause is not None and pause.reason is PauseReason.INCOMPATIBLE:
         return _continue_hold(spec, status, comparison, seen)
-    if pause is not None or status.phase is Phase.PROMOTING:
+    if pause is not None or status.phase is Phase.PROMOTING or is_correction(status, seen):
         return None
     differences = find_unaccepted(spec, comparison)
     if differences and not may_mirror(spec, status, comparison):

@@ -9,6 +9,7 @@ from sluice_core.types import Observation
 
 from sluice_operator.message import Message
 from sluice_operator.rollout.follow_up import start_follow_up
+from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.rules.result import (
@@ -19,6 +20,7 @@ from sluice_operator.rollout.rules.result import (
     stay,
     with_event,
 )
+from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.skew import assess_skew
 from sluice_operator.rollout.status import Status
 
@@ -84,12 +86,23 @@ def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
     if status.phase is not Phase.BAKING:
         return None
     left = spec.rollback.bake - (seen.now - (status.since or seen.now))
+    url = find_retired_url(status, seen)
+    if url and spec.rollback.bake and (harm := find_harmful_gate(spec, status)):
+        text = (
+            f"Gate {harm.name} has proven harm, but the previous server {url} is unavailable; start"
+            " it to roll back, or set rollback.bake to 0s to keep this version"
+        )
+        message = Message("RevisionUnavailable", text, detail=url)
+        if status.message == text:
+            return stay(status, message)
+        return with_event(status, seen.now, "GateHarm", message, warning=True)
     if left > timedelta(0):
+        kept = "the previous revision stays loaded for a rollback"
+        note = f"a rollback is not possible while {url} is unavailable" if url else kept
         seconds = left.total_seconds()
         message = Message(
             "Baking",
-            f"Baking for another {format_time_left(left)}; the previous revision stays loaded for a"
-            " rollback",
+            f"Baking for another {format_time_left(left)}; {note}",
             seconds=seconds,
         )
         return stay(status, message)

@@ -24,6 +24,7 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
+from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
@@ -89,7 +90,7 @@ def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult
 def roll_back_on_harm(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
     """Proven harm, a failed load or an outage under traffic causes a rollback, even if paused."""
     cause = _find_harm(spec, status, seen)
-    if cause is None:
+    if cause is None or find_retired_url(status, seen):
         return None
     cause = _add_problem(cause, status, seen)
     if status.phase is Phase.BAKING:

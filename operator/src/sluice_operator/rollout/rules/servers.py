@@ -1,13 +1,13 @@
 """The rule that stops a rollout in which a user's own server cannot be compared with stable."""
 
-from sluice_base.allowlist import format_host
-from sluice_core.api.server import Server, ServerRequest
+from sluice_core.api.server import ServerRequest
 from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, Revision
 
 from sluice_operator.message import Message
 from sluice_operator.rollout.rules.result import RuleResult, start_rollback
+from sluice_operator.rollout.servers import get_relayed, list_other_readings, locate
 from sluice_operator.rollout.status import Status
 
 
@@ -17,7 +17,7 @@ def reject_incomparable_server(spec: Spec, status: Status, seen: Observation) ->
         return None
     if status.going_back or spec.strategy.type is StrategyType.IMMEDIATE:
         return None
-    if not (obstacle := _find_obstacle(status.stable, status.candidate)):
+    if not (obstacle := _find_obstacle(spec, status.stable, status.candidate)):
         return None
     name = status.candidate.name
     text = (
@@ -28,10 +28,8 @@ def reject_incomparable_server(spec: Spec, status: Status, seen: Observation) ->
     return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
 
 
-def _find_obstacle(stable: Revision, candidate: Revision) -> str:
-    old, new = (
-        one if one and one.is_relayed else None for one in (stable.server, candidate.server)
-    )
+def _find_obstacle(spec: Spec, stable: Revision, candidate: Revision) -> str:
+    old, new = get_relayed(stable), get_relayed(candidate)
     if not (old or new):
         return ""
     if not (old and new):
@@ -42,15 +40,14 @@ def _find_obstacle(stable: Revision, candidate: Revision) -> str:
     used, given = ((one.request or ServerRequest()).path for one in (old, new))
     if used != given:
         return f"clients use {used}; keep that as request.path, and set request.serverPath: {given}"
-    if new.url and new.version != old.version and _locate(new) == _locate(old):
+    if new.url and new.version != old.version and locate(new) == locate(old):
         return f"both are served by {new.url}; run the new version at a second URL"
+    is_accepted = spec.compatibility and spec.compatibility.accepts("output/prediction")
+    is_same = (old.version, old.url, old.image) == (new.version, new.url, new.image)
+    if not (is_same or is_accepted) and (fields := list_other_readings(old, new)):
+        return (
+            f"they differ in {', '.join(fields)}. If stable's settings are wrong, first apply the"
+            f" new ones with version {old.version} and its address. If the servers really differ,"
+            " add 'output/prediction' to spec.compatibility.accept. Then retry the rollout"
+        )
     return ""
-
-
-def _locate(server: Server) -> tuple[str | None, ...]:
-    """Return what selects the model. A Secret can do so with a header."""
-    if not server.url:
-        return ()
-    request, url = server.request or ServerRequest(), server.url.rstrip("/")
-    path = (url + (request.server_path or request.path)).split("/", 3)[3].rstrip("/")
-    return format_host(url).replace("localhost", "127.0.0.1"), path, server.secret_name

@@ -1,0 +1,67 @@
+"""How the revisions of a user's own servers relate to each other."""
+
+from sluice_base.allowlist import format_host
+from sluice_core.api.server import Server, ServerRequest, ServerResponse
+from sluice_core.phase import Phase
+from sluice_core.types import Observation, Revision
+
+from sluice_operator.rollout.status import PauseReason, Status
+
+
+def get_relayed(revision: Revision | None) -> Server | None:
+    """Return the revision's server, if it is a URL or an image."""
+    return revision.server if revision and revision.server and revision.server.is_relayed else None
+
+
+def locate(server: Server) -> tuple[str | None, ...]:
+    """Return what selects the model behind a URL. A Secret can do so with a header."""
+    if not server.url:
+        return ()
+    request, url = server.request or ServerRequest(), server.url.rstrip("/")
+    path = (url + (request.server_path or request.path)).split("/", 3)[3].rstrip("/")
+    return format_host(url).replace("localhost", "127.0.0.1"), path, server.secret_name
+
+
+def is_correction(status: Status, seen: Observation) -> bool:
+    """Return whether the candidate needs no steps, as only what is recorded differs from stable."""
+    old, new = get_relayed(status.stable), get_relayed(status.candidate)
+    if not (old and new) or seen.clearance or status.new_inputs:
+        return False
+    return _strip_description(old) == _strip_description(new)
+
+
+def _strip_description(server: Server) -> object:
+    request = (server.request or ServerRequest()).model_dump(exclude={"example", "rows", "id"})
+    return request, server.model_dump(exclude={"request", "response", "objective", "sample"})
+
+
+def list_other_readings(stable: Server, candidate: Server) -> list[str]:
+    """Return the fields due to which the same response would be recorded differently."""
+    old, new = (one.response or ServerResponse() for one in (stable, candidate))
+    differs = {"prediction": old.prediction != new.prediction}
+    if old.has_probabilities and new.has_probabilities:
+        differs |= {
+            "score": (old.score, old.confidence) != (new.score, new.confidence),
+            "threshold": (old.threshold or 0.5) != (new.threshold or 0.5),
+        }
+    if old.score and new.score and old.classes and set(old.classes) == set(new.classes):
+        differs |= {
+            "classes": old.classes != new.classes,
+            "positive": (old.positive or old.classes[-1]) != (new.positive or new.classes[-1]),
+        }
+    ids = {(one.request or ServerRequest()).id for one in (stable, candidate)}
+    names = [f"response.{name}" for name, found in differs.items() if found]
+    return [*names, "request.id"] if len(ids) > 1 else names
+
+
+def find_retired_url(status: Status, seen: Observation) -> str:
+    """Return the URL to which a rollback would move all clients, if its server is unavailable.
+
+    Sluice cannot start that server, and its owner may have stopped it for good.
+    """
+    has_failed_over = status.pause and status.pause.reason is PauseReason.STABLE_AWAY
+    target = status.stable if has_failed_over and status.weight else None
+    target = status.previous if status.phase is Phase.BAKING else target
+    if not (target and target.server) or seen.serving.error or target.name in seen.serving.ready:
+        return ""
+    return target.server.url or ""
