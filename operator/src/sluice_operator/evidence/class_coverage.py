@@ -39,7 +39,8 @@ class ClassCoverage:
         if 0 < self._rows.total() * MAX_REQUESTS_PER_ROW < requests:
             return (
                 f"stable has recorded almost none of {requests:,} requests; check that each has its"
-                " own ID, in x-request-id or request.id, because a repeated ID counts once"
+                " own ID, in x-request-id or request.id, because a repeated ID counts once,"
+                " and that the ledger is writable"
             )
         return describe_gap(self._rows, self._pairs)
 

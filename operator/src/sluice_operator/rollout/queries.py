@@ -22,7 +22,7 @@ from sluice_operator.judge.segments import list_columns
 from sluice_operator.rollout.gates import (
     adapts_maturity,
     can_tally,
-    find_enforced_gates,
+    find_awaited_gates,
     get_costs,
     get_error_cap,
     get_gate_state,
@@ -61,7 +61,8 @@ def build_queries(
     columns = {name: list_columns(state.evidence) for name, state in status.gates.items()}
     tagged = tuple(sorted({one for gate in spec.gates for one in columns.get(gate.name, ())}))
     reviews = build_review_queries(spec, status) if reviews is None else reviews
-    paired = (gate.name for gate in find_enforced_gates(spec) if can_tally(gate))
+    awaited = (gate for gate in spec.gates if gate.name in find_awaited_gates(spec, status))
+    paired = (gate.name for gate in awaited if build_tally_query(gate, status))
     checking = next(paired, "") if status.mirror and get_relayed(status.candidate) else ""
     errors = (gate for gate in spec.gates if checking and gate.metric is Metric.ERROR_RATE)
     copies = max((get_gate_state(one, status).evidence.samples for one in errors), default=0)

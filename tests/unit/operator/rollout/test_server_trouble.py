@@ -107,7 +107,7 @@ def test_sampling_and_scattered_failures_are_no_gap_in_a_class(common, rare, is_
 
 @pytest.mark.parametrize(("rows", "cause"), [(1, "repeated ID"), (1000, "10 of the 10 rows")])
 def test_a_relayed_shadow_reports_missing_pairs(tmp_path, rows, cause):
-    gates = [{"name": "quality", "metric": "Accuracy", "comparison": "Paired"}]
+    gates = [{"name": "quality", "metric": "Detection", "positive": "1", "comparison": "Paired"}]
     wanted = apply_defaults(spec(model=NEW, strategy={"type": "Shadow"}, gates=gates))
     shadow = status(stable=FIRST, candidate=SECOND, weight=0, mirror=100, step=1, gates={})
     (query,) = (one for one in build_queries(wanted, shadow) if one.copies is not None)
