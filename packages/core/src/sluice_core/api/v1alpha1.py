@@ -152,7 +152,9 @@ class Backend(ApiModel):
     """
     ingress: Ingress = Ingress.ISTIO
     """SeldonV1: the ingress that splits the traffic."""
-    random_assignment: bool | None = Field(default=None, repr=False)
+    random_assignment: bool | None = Field(
+        default=None, repr=False, exclude_if=lambda one: one is None
+    )
     """External: `true` declares that your router assigns requests or users to versions at random,
     which a Canary requires.
     """
