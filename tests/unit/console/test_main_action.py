@@ -35,7 +35,7 @@ def enter(name, folder):
         ("waiting", [], "to go. No action is needed."),
         ("stopped", ["Copy"], "To start it, run: sluice up"),
         ("approval", ["Approve"], "scores better on accuracy"),
-        ("outage", ["Copy"], "sluice doctor"),
+        ("outage", ["Copy"], "controller.log"),
         ("scaling", [], "The model servers cannot scale up. the quota"),
         ("unpaired", [], "To get a verdict, check that request_id"),
     ],

@@ -12,7 +12,7 @@ from sluice_monitor.finding import Finding
 from sluice_monitor.logged import BASELINE_ROWS
 
 _DRAFT: Final = "draft the next version with --sample, --target and --predicted"
-_NO_SAMPLE: Final = (
+NO_SAMPLE: Final = (
     "Inputs are not checked without model.sample; draft the next version with --sample"
 )
 _MESSAGES: Final = {
@@ -31,6 +31,7 @@ _PHRASES: Final = {
 }
 _LOG_PHRASES: Final = {
     "the model servers cannot reach": "the application's logs do not reach",
+    " rows are needed": " rows are needed after those of the baseline",
     "on the hold-out": "in the first logs",
     "hold-out": "baseline",
     "the model package": "the first logs",
@@ -57,7 +58,7 @@ def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
 
 def _reword(one: Finding, *, has_sample: bool) -> Finding:
     if one.signal in {Signal.INPUT_DRIFT, Signal.REFUSED_ROWS} and not has_sample:
-        return Finding(signal=one.signal, alarm=None, reason="NoProfile", message=_NO_SAMPLE)
+        return Finding(signal=one.signal, alarm=None, reason="NoProfile", message=NO_SAMPLE)
     if (one.signal, one.reason) in {
         (Signal.ANSWER_DRIFT, "NoProfile"),
         (Signal.LABEL_SHIFT, "NoHoldout"),

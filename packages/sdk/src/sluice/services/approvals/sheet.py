@@ -40,6 +40,7 @@ from sluice.services.approvals.results import (
 from sluice.services.installation.access import Right
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import is_up_to_date
+from sluice.services.rollouts.view import is_log_only
 from sluice.services.rollouts.waiting import Model, find_desired
 
 VIEW_APPROVALS: Final = tuple(
@@ -198,7 +199,7 @@ class Sheet:
     @property
     def serving(self) -> str:
         """What clients get while the policy holds the model or its settings, or ""."""
-        if not self.is_running or self._status.get("phase") == DEGRADED:
+        if not self.is_running or self._status.get("phase") == DEGRADED or is_log_only(self._body):
             return ""
         if self.request.is_change:
             return "The model keeps serving with its current settings."

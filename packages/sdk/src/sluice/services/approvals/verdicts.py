@@ -6,7 +6,8 @@ from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.metric import GateRole
-from sluice_core.phase import Outcome
+from sluice_core.model_name import EXTERNAL_PREFIX
+from sluice_core.phase import Outcome, show_log_outcome
 from sluice_core.types import Verdict
 from sluice_kube.resources import Object
 
@@ -26,7 +27,10 @@ def list_verdicts(status: Object, model: Model) -> Iterator[RolloutVerdict]:
 
     for past in (one for one in status.get("history", ()) if is_model(one["revision"])):
         summary = f"It was {past['outcome'].lower()}."
-        if past["outcome"] in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
+        if past["revision"].get("uri", "").startswith(EXTERNAL_PREFIX):
+            outcome = show_log_outcome(past["outcome"], past.get("code", ""))
+            summary = f"The result was {outcome}{describe_reason(past, status)}."
+        elif past["outcome"] in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
             reason = describe_reason(past, status)
             summary = f"It was rolled back{reason}. {describe_exposure(past)}"
         yield RolloutVerdict(

@@ -9,6 +9,7 @@ from typing import Any
 from pydantic_core import to_jsonable_python
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
+from sluice_core.api.server import is_server_uri
 from sluice_kube.resources import Object
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 from sluice_ledger.queries import RequestQuery
@@ -223,10 +224,12 @@ def resolve_model(trail: AuditTrail, model: str) -> str:
             code="AmbiguousModel",
         )
     if not digests:
+        has_server = any(is_server_uri(name or "") for name, _ in names)
         raise NotFoundError(
             f"the audit log has no digest for the model {model!r}",
             hint=Text(
                 "use a digest, a revision or models:/NAME/VERSION, as shown by {sluice audit log}"
+                + (". For a server without a digest, use {sluice audit export}" * has_server)
             ),
             code="ModelVersionNotFound",
         )

@@ -34,6 +34,7 @@ from sluice.services.audit_trail.results import AuditGap, RecordedTraining
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts
+from sluice.services.rollouts.view import is_log_only
 
 Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (
@@ -204,16 +205,20 @@ class AuditTrail:
             is_same = last.get("uid") == body["metadata"]["uid"]
             if not (epoch or has_stable(body)) or (is_same and last["epoch"] >= epoch):
                 continue
+            reason = "LogBehind" if traffic else "NotInLog"
             message = "The log does not have the current traffic yet; check the operator's log"
             if self.ledger is None:
                 message = "The installation has no ledger, and so no audit log"
+            elif is_log_only(body) and self.histories[key].entries:
+                reason = "LogOnly"
+                message = "Sluice does not route its traffic, so the log cannot show what served"
             elif not traffic:
                 message = (
                     "The deployment is not in the log; it appears once the operator records it"
                 )
             created = _parse_time(body["metadata"].get("creationTimestamp"))
             yield AuditGap(
-                reason="LogBehind" if traffic else "NotInLog",
+                reason=reason,
                 message=message,
                 namespace=key[0],
                 deployment=key[1],

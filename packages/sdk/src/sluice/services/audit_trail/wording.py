@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from sluice_core.governance.approvals import identify_person
 from sluice_core.governance.settings import select_settings
+from sluice_core.model_name import EXTERNAL_PREFIX
 from sluice_core.text import format_count
 from sluice_ledger.audit import AuditEntry, AuditKind
 
@@ -57,6 +58,8 @@ class Wording:
     def format_traffic(self, deployment: AuditedDeployment) -> str:
         """Describe the traffic of a deployment's only listed model."""
         (model,) = deployment.models
+        if not model.role and model.uri.startswith(EXTERNAL_PREFIX):
+            return "not routed by Sluice"
         if not model.role and deployment.until:
             return f"none since {self.format_time(deployment.until)}; shown as of that time"
         since = f" since {self.format_time(deployment.since)}" if deployment.since else ""

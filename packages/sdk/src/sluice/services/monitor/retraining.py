@@ -61,6 +61,8 @@ class RunList:
     is_configured: bool
     seen: str
     """Identifies the deployment, its stable revision and its runs, for `request_run`."""
+    is_server: bool = False
+    """Whether the model runs in a server of its own, which Sluice cannot retrain."""
 
 
 def request_run(
@@ -78,6 +80,12 @@ def request_run(
     rollouts = open_rollouts(target)
     by = choose_installation(target).find_user(rollouts)
     api, deployment = rollouts.cluster, rollouts.find(name)
+    if _is_server(deployment):
+        raise SpecError(
+            f"{name}: Sluice cannot retrain a model that runs in your own server",
+            hint="train it with your own code, and apply it as a new model.version",
+            code="PackageRequired",
+        )
     if not deployment["spec"].get("retraining"):
         example = choose_installation(target).retraining_example
         raise SpecError(
@@ -93,6 +101,10 @@ def request_run(
         with suppress(AlreadyExistsError):
             return _create_once(api, deployment, spec, seen)
     return _create_once(api, deployment, spec, seen)
+
+
+def _is_server(deployment: Object) -> bool:
+    return bool(deployment["spec"].get("model", {}).get("version"))
 
 
 def _create_once(
@@ -127,7 +139,12 @@ def read_run_list(target: Target, name: str) -> RunList:
     deployment = rollouts.find(name)
     runs = list_runs(rollouts.cluster, deployment)
     is_configured = bool(deployment["spec"].get("retraining"))
-    return RunList(runs=runs, is_configured=is_configured, seen=_format_seen(deployment, runs))
+    return RunList(
+        runs=runs,
+        is_configured=is_configured,
+        seen=_format_seen(deployment, runs),
+        is_server=_is_server(deployment),
+    )
 
 
 def read_runs(target: Target, name: str) -> list[Run]:

@@ -19,9 +19,11 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.api.server import BASE_PATH
 from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
+from sluice_operator.laptop.home import Home
 
 from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.governance_objects import is_governed
+from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
 from sluice.services.own_server.draft import draft_model
@@ -169,7 +171,10 @@ def write_manifest(
     if server.log_only:
         call = f'log("{name}", version="{server.version or 1}", request_id=ID, prediction=VALUE)'
         return steps + f"\nthen call {call} on a sluice_client.PredictionLogger"
-    gateway = "GATEWAY" if target.is_cluster else "http://127.0.0.1:9000"
+    gateway = "GATEWAY"
+    if not target.is_cluster:
+        endpoint = find_endpoint(Home(root=target.home))
+        gateway = endpoint.url if endpoint else "http://127.0.0.1:9000"
     return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
 
 

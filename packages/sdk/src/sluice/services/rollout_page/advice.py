@@ -8,9 +8,11 @@ from sluice_core.phase import Phase
 from sluice_operator.message import get_code
 from sluice_operator.rollout.status import PauseReason, Status
 
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.target import Target
 from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
-from sluice.services.rollouts.gate_line import needs_labels
+from sluice.services.rollouts.gate_line import needs_labels, suspects_harm
 from sluice.services.rollouts.log_only import advise_on_logs
 from sluice.services.rollouts.routes import count_unfinished_reviews
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
@@ -33,6 +35,12 @@ class Advice:
     """`approval`, `sign-off`, `incident` or `cause`."""
     words: tuple[str, ...] = ()
     """A `sluice` command."""
+
+    def format_command(self, target: Target) -> str:
+        """Return the command line. `doctor` checks only clusters, so local mode shows its log."""
+        if self.words == _DIAGNOSE.words and not target.is_cluster:
+            return choose_installation(target).format_monitor_check()
+        return target.format_command(*self.words)
 
 
 _DIAGNOSE: Final = Advice(text="To find the cause, run:", words=("doctor",))
@@ -121,6 +129,7 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
         if all(map(needs_labels, empty)):
             return f"Make sure that clients send requests or batches{labels}."
         return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
-    if status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits):
-        return ""
-    return "No action is needed. The rollout continues automatically."
+    if any(suspects_harm(one.status) for one in tiles):
+        return "Submit more labels with `sluice ledger label FILE`."
+    is_open = status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits)
+    return "" if is_open else "No action is needed. The rollout continues automatically."

@@ -9,6 +9,7 @@ from sluice_core.api.metric import BURST_METRICS, METRICS, TALLY_METRICS, Family
 from sluice_core.phase import NOT_RECOMMENDED, TRIAL_PHASES, Phase
 from sluice_core.text import format_count
 from sluice_operator.judge.formatting import format_percent
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.pairs.review_findings import ROW_NOUNS
 from sluice_operator.rollout.gates import name_baseline
@@ -164,6 +165,11 @@ def _estimate_time(wait: Fields, spent: float | None) -> str:
 def needs_labels(gate: Fields) -> bool:
     """Return whether the samples of a gate are labelled predictions."""
     return gate.get("metric") in TALLY_METRICS - {Metric.PREDICTED_TOTAL}
+
+
+def suspects_harm(gate: Fields) -> bool:
+    """Return whether a gate holds the rollout until more labels confirm or clear a suspicion."""
+    return needs_labels(gate) and gate.get("concern") == Concern.SUSPECTED
 
 
 def _find_unit(gate: Fields) -> str:

@@ -9,7 +9,7 @@ from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
 from sluice_operator.rollout.status import PauseReason
 
-from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels
+from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels, suspects_harm
 from sluice.services.rollouts.log_only import advise_on_logs
 from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.routes import BATCH
@@ -171,3 +171,5 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     if status.get("code") == PauseReason.INCONCLUSIVE:
         words = ("rollout", "resume", snapshot.view["name"])
         yield NextAction("abort the rollout, or give the gates more time", words)
+    if any(map(suspects_harm, status.get("gates", ()))):
+        yield NextAction("submit more labels", ("ledger", "label", "FILE"))
