@@ -175,7 +175,7 @@ class TestMoreServers:
 
 def test_logs_lead_to_a_verdict(cluster):
     def log_and_ask(version, predict):
-        labels = {uuid4().hex: row % 2 for row in range(200)}
+        labels = {uuid4().hex: row % 2 for row in range(500)}
         log = partial(logger.log, served.name, request_id=[*labels])
         log(version="1", prediction=[*labels.values()])
         log(version=version, prediction=[predict(one) for one in labels.values()], mirrored=True)

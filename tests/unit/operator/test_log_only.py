@@ -55,10 +55,10 @@ def test_deployment_is_healthy_only_while_its_version_logs_served_predictions(si
 
 def test_candidate_that_skips_requests_is_held_until_it_has_logged_them(site):
     site.apply()
-    ids, predictions = site.draw(2000)
+    ids, predictions = site.draw(2500)
     site.log("1", ids, predictions)
     site.run()
-    site.log("2", ids[:1800], predictions[:1800], mirrored=True)
+    site.log("2", ids[:2250], predictions[:2250], mirrored=True)
     site.run()
     site.restart()
 
@@ -66,7 +66,7 @@ def test_candidate_that_skips_requests_is_held_until_it_has_logged_them(site):
     assert {one["name"]: one["verdict"] for one in held["gates"]}["quality"] == "Safe"
     assert (held["phase"], read_ready(held)) == ("Shadowing", "Incomplete")
     assert "10%" in held["message"]
-    site.log("2", ids[1800:], predictions[1800:], mirrored=True)
+    site.log("2", ids[2250:], predictions[2250:], mirrored=True)
     assert site.run()["phase"] == "Recommended"
 
 

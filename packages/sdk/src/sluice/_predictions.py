@@ -80,7 +80,7 @@ class Predictions(Outcomes):
         self._recorded_at = time.monotonic() + _RECORDING_SECONDS
         return result
 
-    def log(
+    def log(  # not `public`, which would cost several times as much as the call
         self,
         name: str,
         *,
@@ -105,13 +105,16 @@ class Predictions(Outcomes):
             user=user,
         )
 
+    @public
     def flush_logs(self, timeout: float = 30.0) -> "LogStats":
         """Wait until the logs are sent, for at most `timeout` seconds, and return their counts."""
         return self._find_logger().flush(timeout)
 
     def _find_logger(self) -> "PredictionLogger":
-        if (key := repr(self)) not in _LOGGERS:
-            from sluice.services.labels.logger import InstallationLogger
+        return _LOGGERS.get(repr(self)) or self._create_logger()
 
-            _LOGGERS.setdefault(key, InstallationLogger(self._target))
-        return _LOGGERS[key]
+    @public
+    def _create_logger(self) -> "PredictionLogger":
+        from sluice.services.labels.logger import InstallationLogger
+
+        return _LOGGERS.setdefault(repr(self), InstallationLogger(self._target))

@@ -62,6 +62,9 @@ MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=16
 """One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
 pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
 """
+MIN_LABELS = 2_000
+"""An equally good model needs about this many anyway. A model that starts well needs no fewer."""
+MIN_POSITIVES = 50
 LOG_WEIGHT = 1
 LOG_STEPS: Mapping[StrategyType, Step] = MappingProxyType(
     {
@@ -128,13 +131,18 @@ def build_log_quality_gates(spec: Spec) -> Iterator[Gate]:
     cap = objective.error_cap if objective and not classes else None
     build = partial(Gate, role=GateRole.OBJECTIVE, error=ErrorScale(highest=cap) if cap else None)
     if spec.strategy.type is StrategyType.SHADOW:
+        least = MIN_POSITIVES if goal is ServerGoal.DETECT else MIN_LABELS
         gate = build(name=name, metric=_GOAL_METRICS[goal], comparison=Comparison.PAIRED)
-        yield gate.model_copy(update={"tolerance": gate.margin / 2})
+        yield gate.model_copy(update={"tolerance": gate.margin / 2, "min_samples": least})
         return
     build = partial(build, metric=_GOAL_METRICS[plain], labels=SPLIT_LABELS, tolerance=1.05)
-    yield build(name=name)
+    yield build(name=name, min_samples=MIN_LABELS)
     if response and goal is ServerGoal.DETECT:
-        yield build(name=f"{name}-recall", positive=response.positive or classes[-1])
+        yield build(
+            name=f"{name}-recall",
+            positive=response.positive or classes[-1],
+            min_samples=MIN_POSITIVES,
+        )
 
 
 def _require_slo(spec: Spec) -> Spec:

@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Annotated, Literal
 
 from pydantic import Field
+from typing_extensions import override
 
 from sluice_core.api.access import Access
 from sluice_core.api.autoscaling import Autoscaling
@@ -189,6 +190,11 @@ class Model(Server):
     """
     set_champion: bool | None = Field(default=None, repr=False)
     """`false` stops this deployment from moving the `champion` alias, for example in staging."""
+
+    @override
+    def __repr_args__(self) -> list[tuple[str | None, object]]:
+        """Keep the order by which saved rehearsals are keyed."""
+        return sorted(super().__repr_args__(), key=lambda one: one[0] == "secret_name")
 
     @property
     def server(self) -> Server | None:

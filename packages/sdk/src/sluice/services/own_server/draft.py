@@ -126,7 +126,9 @@ def _normalize(given: Server) -> Server:
             raise ask_for(problem, "pass both or neither")
     for pair in (("score", "confidence"), ("image", "secret")):
         if passed.issuperset(pair):
-            problem = Text("{} and {} exclude each other", *map(_name_option, pair))
+            problem = Text(
+                "{} and {} exclude each other", _name_option(pair[0]), _name_option(pair[1])
+            )
             raise SpecError(problem, hint="omit one of them", code="ConflictingArguments")
     if given.objective not in {"", *Goal}:
         problem = Text("{--objective} is {!r}", given.objective)
@@ -329,7 +331,8 @@ def _choose_positive(
         positive = next((one for one in classes if sizes[one] < limit), None)
     if positive is None or (has_single_score and not (positive == "1" and "0" in classes)):
         what = "the score is the probability of" if has_single_score else "the model detects"
-        hint = Text("pass {} or {}", *(Option("--positive", one) for one in classes))
+        first, second = (Option("--positive", one) for one in classes)
+        hint = Text("pass {} or {}", first, second)
         raise ask_for(f"one response does not show which class {what}", hint)
     return positive
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 from sluice_base.text import Option, Text
 from sluice_components.model_inputs import class_text
 from sluice_core.api.defaults import build_log_quality_gates
-from sluice_core.api.gate import Labels, Metric
+from sluice_core.api.gate import Labels
 from sluice_core.api.load import parse
 from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_core.errors import SpecError
@@ -15,7 +15,6 @@ from sluice_ledger.logs import LoggedVersion
 from sluice.services.own_server.detect import BINARY, ask_for
 from sluice.services.own_server.draft import GOALS, list_options, list_texts
 from sluice.services.own_server.options import Server
-from sluice.services.policy.default_policy import MIN_LABELS, MIN_POSITIVES
 
 _OPTIONS: Final = frozenset(
     {"log_only", "random_split", "version", "candidate_version", "classes", "objective", "positive"}
@@ -66,9 +65,5 @@ def draft_log_spec(given: Server, labels: Labels | None, *, has_labels: bool) ->
         one.to_dict() | ({"labels": labels.to_dict()} if labels else {})
         for one in build_log_quality_gates(parsed.spec)
     ]
-    usual = {"alpha", "alphaSafe", "minSamples", "onNoData"}
-    gates = [{key: one[key] for key in one if key not in usual} for one in gates]
-    for one in gates:  # as with a relay, a good start alone must not pass
-        counts_positives = one["metric"] == Metric.DETECTION or "positive" in one
-        one["minSamples"] = MIN_POSITIVES if counts_positives else MIN_LABELS
-    return spec | {"gates": gates}
+    usual = {"alpha", "alphaSafe", "onNoData"}
+    return spec | {"gates": [{key: one[key] for key in one if key not in usual} for one in gates]}

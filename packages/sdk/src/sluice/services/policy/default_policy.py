@@ -8,7 +8,7 @@ from datetime import timedelta
 from math import sqrt
 
 import yaml
-from sluice_core.api.defaults import MAX_DURATION_WITH_LABELS
+from sluice_core.api.defaults import MAX_DURATION_WITH_LABELS, MIN_LABELS, MIN_POSITIVES
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
 from sluice_core.api.metric import METRICS, Comparison, Metric
 from sluice_core.api.scalars import format_duration
@@ -29,9 +29,6 @@ half as often as they are wrong, so a proof then takes about 2,000 labels at any
 MIN_ACCURACY_MARGIN, DEFAULT_ACCURACY_MARGIN = 0.005, 0.02
 MIN_ERROR_MARGIN, MAX_ERROR_MARGIN = 0.05, 0.1
 MIN_DISAGREEMENT, MAX_DISAGREEMENT = 0.05, 0.25
-MIN_LABELS = 2_000
-"""An equally good model needs about this many anyway. A model that starts well needs no fewer."""
-MIN_POSITIVES = 50
 MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
 """A proof needs hundreds of positives, which take longer to collect than as many labels."""
 _NO_HOLDOUT = "There are no hold-out results, so this is the default margin."
