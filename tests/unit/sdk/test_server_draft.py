@@ -198,6 +198,12 @@ def test_the_first_analysis_waits_for_labels(draft, client, options, mirrors, me
     assert mirrors or second.analysis.max_duration.days > 30
 
 
+def test_a_fivefold_slowdown_crosses_a_threshold_at_any_usual_speed(draft):
+    limits = [one.threshold.total_seconds() for one in draft(**AMOUNT).gates if one.threshold]
+    for usual in (0.03, 0.15, 0.6, 2):
+        assert any(usual < one < 5 * usual for one in limits), usual
+
+
 def test_a_plan_recommends_nothing_that_needs_a_package(draft, client):
     draft(**BINARY)
     (plan,) = client.plan("churn.yaml")

@@ -143,7 +143,11 @@ def _compatible(spec: Spec, comparison: ModelComparison, new_inputs: tuple[str, 
         )
     elif comparison.lacks_inputs:
         status, reason = None, "InterfaceUnknown"
-        message = "the classes are compatible; comparing inputs needs a sample for both revisions"
+        message = "the classes are compatible; " + (
+            "logs have no inputs"
+            if spec.is_external
+            else "comparing inputs needs a sample for both revisions"
+        )
     else:
         status, reason, message = True, "Compatible", "inputs, classes and outputs are compatible"
     return Condition(type=COMPATIBLE, status=status, reason=reason, message=message)

@@ -80,6 +80,11 @@ _STEP: Final = """\
     - setWeight: {}
     - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
 """
+_SLOW_GATES: Final = "\n  # The same for a server that usually takes longer." + "".join(
+    f"\n  - {{name: latency-{one}, metric: LatencyExceedance, threshold: {one},"
+    ' margin: "2", tolerance: "1.5", alpha: "0.002"}'
+    for one in ("500ms", "2500ms")
+)
 _COMMENTS: Final = {
     "version": "To roll out the next version, change these two lines and apply the file again.",
     "request": "Each version must answer `example` before it gets traffic.",
@@ -141,7 +146,7 @@ def format_manifest(
         max_duration=format_duration(gate.max_duration),
         later_steps="".join(map(_STEP.format, (10, 50) if is_shadow else (50,))),
         gates="\n".join(map(format_gate, gates)),
-        service_gates=SERVICE_GATES,
+        service_gates=SERVICE_GATES + _SLOW_GATES,
         access="" if needs_token else "# ",
     )
     parse_documents([parse_value(text)])
