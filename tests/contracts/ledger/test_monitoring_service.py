@@ -172,7 +172,10 @@ def test_only_the_review_scope_reads_recorded_inputs(address):
         ({"serving"}, lambda one: one.append_inputs(empty)),
         ({"serving"}, lambda one: one.report_dropped_inputs("churn", 1, "full")),
         (set(), lambda one: one.set_recording("churn", None)),
-        (TOKENS.keys() - {"business", "privacy"}, lambda one: one.read_recording("churn")),
+        (
+            TOKENS.keys() - {"business", "privacy", "logger"},
+            lambda one: one.read_recording("churn"),
+        ),
     ]
     for holder, (allowed, call) in product(TOKENS.keys() - {"all"}, calls):
         with (
