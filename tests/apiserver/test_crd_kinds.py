@@ -259,7 +259,7 @@ def test_writing_the_status_does_not_change_the_spec(client, namespace) -> None:
     ("spec", "field"),
     [
         ({"strategee": {}}, "spec.strategee"),
-        ({"model": {"uri": "models:/a/1", "url": "x"}}, "spec.model.url"),
+        ({"model": {"uri": "models:/a/1", "urn": "x"}}, "spec.model.urn"),
         (
             {"strategy": {"type": "Canary", "steps": [{"setWieght": 1}]}},
             "spec.strategy.steps[0].setWieght",
