@@ -248,9 +248,8 @@ class Reconciler:
                 uri=uri,
             )
             return self._wait(state, body, state.wanted.spec, message)
-        if not (is_deleted(body) or state.wanted.spec.is_external) and self._deps.is_unguarded(
-            body
-        ):
+        is_routed = not (is_deleted(body) or state.wanted.spec.is_external)
+        if is_routed and self._deps.is_unguarded(body):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_GATEWAY)
         if get_code(state.status.message) in {WAITING_FOR_GATEWAY.code, WAITING_FOR_NAME.code}:
             state.status = replace(state.status, message="")

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
-from math import ceil
 
 from sluice_core.api.backends import SERVER_PORT, name_server
 from sluice_core.api.server import Server, ServerRequest
@@ -191,7 +190,7 @@ class Renderer:
         if relayed.is_relayed:
             options |= {"server": format_relay_settings(relayed), "digest": ""}
             timeout = (relayed.request or ServerRequest()).timeout_seconds
-            spec["terminationGracePeriodSeconds"] += ceil(timeout)
+            spec["terminationGracePeriodSeconds"] += timeout
         if relayed.image:
             server = spec["initContainers"][1]
             fill_container(server, relayed)
