@@ -11,6 +11,7 @@ import sluice
 from sluice.services.installation.target import Target
 from sluice.services.own_server import probe
 from sluice.services.own_server.draft import redraft_model
+from sluice.services.own_server.probe import read_secret
 from sluice_core.api.load import load
 from sluice_package.extraction import Expression, PredictionReader, count_rows
 from sluice_package.package import ModelPackage
@@ -202,6 +203,14 @@ def test_a_fivefold_slowdown_crosses_a_threshold_at_any_usual_speed(draft):
     limits = [one.threshold.total_seconds() for one in draft(**AMOUNT).gates if one.threshold]
     for usual in (0.03, 0.15, 0.6, 2):
         assert any(usual < one < 5 * usual for one in limits), usual
+
+
+def test_a_secret_with_a_byte_order_mark_is_read_as_the_relay_reads_it(tmp_path):
+    (folder := tmp_path / "secrets" / "api").mkdir(parents=True)
+    keys = {"SLUICE_RELAY_HOSTS": "churn.invalid", "SLUICE_RELAY_TOKEN": "abc"}
+    for key, value in keys.items():
+        (folder / key).write_text(value, "utf-8-sig")
+    assert read_secret(Target(home=tmp_path), "api", ["http://churn.invalid"]) == keys
 
 
 def test_a_plan_recommends_nothing_that_needs_a_package(draft, client):

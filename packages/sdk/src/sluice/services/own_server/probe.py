@@ -60,7 +60,11 @@ def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str
                 code="MissingSecret",
             )
         return keys | {_HOSTS: ",".join(dict.fromkeys(map(format_host, urls)))}
-    keys = {one.name: one.read_text(errors="replace") for one in folder.iterdir() if one.is_file()}
+    keys = {
+        one.name: one.read_text("utf-8-sig", errors="replace")
+        for one in folder.iterdir()
+        if one.is_file()
+    }
     for url in urls:
         if not is_url_listed(url, keys.get(_HOSTS, "").replace(",", " ").split()):
             raise SpecError(
