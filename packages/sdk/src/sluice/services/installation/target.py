@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 
 from sluice_base.text import Command, Phrase, Text
 
+from sluice.services.installation.traits import CLUSTER, LOCAL, Traits
+
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
 
@@ -62,8 +64,19 @@ class Target:
 
     @property
     def is_cluster(self) -> bool:
-        """Whether the target is a cluster."""
+        """Whether the target is a cluster. Other packages use `traits` or an `Installation`."""
         return bool(self.kubeconfig or self.context or self.namespace or self.session)
+
+    @property
+    def traits(self) -> Traits:
+        """The facts that decide which options, rules and texts apply to the installation."""
+        return CLUSTER if self.is_cluster else LOCAL
+
+    @property
+    def selectors(self) -> dict[str, str]:
+        """The values that select the installation, by the name of their argument."""
+        names = ("namespace", "context", "kubeconfig") if self.is_cluster else ("home",)
+        return {name: str(value) for name in names if (value := getattr(self, name))}
 
     @property
     def backends(self) -> Backends | None:

@@ -25,7 +25,7 @@ from sluice.services.installation.cluster.apply import apply_documents, delete_o
 from sluice.services.installation.cluster.objects import ClusterObjects
 from sluice.services.installation.cluster.presence import warn_if_not_installed
 from sluice.services.installation.cluster_services import connect, log_in
-from sluice.services.installation.interface import Installation, Objects
+from sluice.services.installation.interface import Installation, NextStep, Objects
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
@@ -92,6 +92,12 @@ class ClusterInstallation(Installation):
         on_applied: Callable[[str], None] = lambda _: None,
     ) -> Target:
         return apply_documents(wanted, source, self._target, on_applied)
+
+    @override
+    def advise_after_apply(self, deployments: list[str]) -> Iterator[NextStep]:
+        for name in deployments:
+            watch = format_hint(self._target, "rollout", "watch", name)
+            yield NextStep(f"to follow the rollout, run {watch}")
 
     @override
     def replace_spec(self, wanted: Documents, body: Object) -> None:

@@ -22,8 +22,10 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 from typing_extensions import override
 
+from sluice.services.installation.base_url import describe_base_urls
+from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.home import open_home
-from sluice.services.installation.interface import Installation, Objects
+from sluice.services.installation.interface import Installation, NextStep, Objects
 from sluice.services.installation.local import control
 from sluice.services.installation.local.apply import apply_documents, delete_object
 from sluice.services.installation.local.checkpoints import COPY_VARIABLE, list_checkpoint_files
@@ -87,6 +89,15 @@ class LocalInstallation(Installation):
         for name in apply_documents(wanted, self._target.home, base):
             on_applied(name)
         return self._target
+
+    @override
+    def advise_after_apply(self, deployments: list[str]) -> Iterator[NextStep]:
+        yield from map(NextStep, describe_base_urls(self._target, deployments))
+        if deployments and not self.is_running():
+            yield NextStep("Sluice is not running; start it with `sluice up`", is_warning=True)
+        elif deployments and is_governed(self.open_rollouts(), {}):
+            approvals = format_hint(self._target, "approvals")
+            yield NextStep(f"a change may need approval; to check, run {approvals}")
 
     @override
     def replace_spec(self, wanted: Documents, body: Object) -> None:
