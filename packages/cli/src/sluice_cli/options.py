@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from sluice.services.installation.target import HOME, Target
+from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
 
 class Output(StrEnum):
@@ -78,6 +78,15 @@ def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:
     return complete_names(read_target(context), incomplete)
 
 
+def complete_from_workspace(
+    context: typer.Context, complete: Callable[[Path, str], list[str]], incomplete: str
+) -> list[str]:
+    """Complete from the registry in the workspace, unless the target has its own."""
+    if not read_target(context).traits.reads_local_files:
+        return []
+    return complete(Path(context.params.get("workspace") or DEFAULT_WORKSPACE), incomplete)
+
+
 _TARGET = {
     "home": (HomeOption, HOME),
     "kubeconfig": (KubeconfigOption, None),
@@ -93,6 +102,12 @@ Command = Callable[..., None]
 def is_typed(line: typer.Context, name: str) -> bool:
     """Return whether the command line itself specifies a parameter."""
     return getattr(line.get_parameter_source(name), "name", "") == "COMMANDLINE"
+
+
+def warn_about_workspace(target: Target, line: typer.Context) -> None:
+    """Warn if the command line specifies a workspace that the target does not use."""
+    if is_typed(line, "workspace") and not target.traits.reads_local_files:
+        typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
 
 
 def with_target(command: Command) -> Command:
@@ -148,7 +163,7 @@ def _add_target(
 def _find_conflict(target: Target, line: typer.Context, local: tuple[str, ...]) -> str:
     """Describe options that disagree on the target, or return an empty string."""
     selecting = [name for name in _CLUSTER if is_typed(line, name)]
-    if selecting and not target.is_cluster:
+    if selecting and not any(getattr(target, name) for name in _CLUSTER):
         return f"--{selecting[0]} is empty, so it selects no cluster; specify a value, or omit it"
     ignored = [name.replace("_", "-") for name in local if is_typed(line, name)]
     if selecting and ignored:

@@ -48,9 +48,7 @@ class ClientBase:
 
     @override
     def __repr__(self) -> str:
-        target = self._target
-        names = ("namespace", "context", "kubeconfig") if target.is_cluster else ("home",)
-        given = (f"{name}={str(value)!r}" for name in names if (value := getattr(target, name)))
+        given = (f"{name}={value!r}" for name, value in self._target.selectors.items())
         return f"Client({', '.join(given)})"
 
 

@@ -176,7 +176,7 @@ class Deployments(ClientBase):
         if wanted.deployments:
             installation.check_workspace(self._workspace)
         wanted = pin_digests(target, wanted, self._workspace)
-        announce = inform if target.is_cluster else lambda _: None
+        announce = inform if target.traits.is_shared else lambda _: None
         target = installation.apply(
             wanted, source=str(file or "manifest"), base=base, on_applied=announce
         )
@@ -308,7 +308,7 @@ class Deployments(ClientBase):
         stop(self._target.home)
 
     def _require_local(self, method: str) -> None:
-        if self._target.is_cluster:
+        if not self._target.traits.needs_start:
             raise InvalidInputError(
                 f"`{method}()` controls local mode, but this client uses a cluster, where Helm"
                 " installs and removes Sluice",

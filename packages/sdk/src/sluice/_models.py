@@ -143,7 +143,7 @@ class Models(ClientBase):
 
         from sluice.services.packages.importing import ImportSettings, import_package
 
-        if register_in and self._target.is_cluster:
+        if register_in and not self._target.traits.reads_local_files:
             raise InvalidInputError(
                 "`register_in` does not apply to a cluster",
                 hint="omit it, or use a local client",

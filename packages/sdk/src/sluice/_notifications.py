@@ -25,7 +25,7 @@ class Notifications(ClientBase):
         """
         from sluice.services.notifications import send_test_notifications
 
-        if file is None and self._target.is_cluster:
+        if file is None and not self._target.traits.reads_local_files:
             raise InvalidInputError(
                 "only the operator can read the receivers of a cluster",
                 hint="pass a copy as `file`",

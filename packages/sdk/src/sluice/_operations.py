@@ -359,7 +359,7 @@ class Operations(ClientBase):
         )
 
     def _require_cluster(self, reason: str) -> None:
-        if not self._target.is_cluster:
+        if not self._target.traits.runs_pods:
             raise InvalidInputError(
                 f"{reason}, but this client uses local mode",
                 hint='use Client(namespace="sluice")',

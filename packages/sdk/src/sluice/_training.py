@@ -81,7 +81,7 @@ class Training(ClientBase):
         with show_progress(is_shown=progress):
             run: Run = (
                 call_once("train_in_cluster", request, workspace, self._target)
-                if self._target.is_cluster
+                if self._target.traits.runs_pods
                 else SHARED.call("train_here", request, workspace)
             )
         return run
@@ -169,7 +169,7 @@ class Training(ClientBase):
 
     def _name_version(self, model: ModelVersion | str | int) -> str:
         """Return a version as text. Its number would mean another model in another registry."""
-        here = None if self._target.is_cluster else self._workspace
+        here = self._workspace if self._target.traits.reads_local_files else None
         if isinstance(model, ModelVersion) and model.workspace != here:
             raise InvalidInputError(
                 f"{model} is registered in {model.workspace or 'a cluster'}",

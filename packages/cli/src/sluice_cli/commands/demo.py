@@ -38,7 +38,7 @@ def demo(
     from sluice_cli.output import err_console
 
     target = Target(kubeconfig=kubeconfig, context=context, namespace=namespace)
-    if target.is_cluster or job:
+    if target.traits.runs_pods or job:
         run_cluster_demo(project, out, target, TerminalDisplay(), job=job)
         return
     try:

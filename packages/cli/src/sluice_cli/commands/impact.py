@@ -12,7 +12,7 @@ from sluice_cli.options import (
     OutputOption,
     WorkspaceOption,
     expand_path,
-    is_typed,
+    warn_about_workspace,
     with_target,
 )
 
@@ -64,8 +64,7 @@ def impact(  # noqa: PLR0913, PLR0917 - each is an option of the command
         raise typer.BadParameter(
             "--to applies only to a project file, as in: sluice impact file sluice.yaml"
         )
-    if target.is_cluster and is_typed(line, "workspace"):
-        typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
+    warn_about_workspace(target, line)
     from sluice.services.impact.inventory import Scope
     from sluice.services.impact.trace import trace_impact
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 from sluice.services import defaults
-from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target, format_hint
+from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
 from sluice_cli.options import HomeOption, WorkspaceOption, is_typed, with_target_excluding
 
@@ -49,6 +49,7 @@ def up(
 
     After a crash, --port and --host default to their previous values.
     """
+    from sluice.services.installation.base_url import describe_base_urls
     from sluice.services.installation.local.control import choose_address, start
 
     port, host = choose_address(
@@ -61,7 +62,8 @@ def up(
         return
     endpoint = start(home, port, workspace, metrics_port, host)
     _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
-    _print_base_urls(Target(home=home))
+    for text in describe_base_urls(Target(home=home)):
+        _print(text)
 
 
 def down(home: HomeOption = HOME) -> None:
@@ -84,34 +86,16 @@ def apply(
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
     from sluice.services.approvals.attach import attach_to_deployments
     from sluice.services.approvals.pinning import pin_digests
-
-    pin = partial(pin_digests, target)
-    if target.is_cluster:
-        from sluice.services.installation.cluster.apply import apply_file
-
-        target, deployments = apply_file(file, target, lambda name: _print(f"{name} applied"), pin)
-        attach_to_deployments(target, deployments)
-        for name in deployments:
-            _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
-        return
-    from sluice.services.installation.governance_objects import is_governed
+    from sluice.services.installation.choice import choose_installation
     from sluice.services.installation.home import report_new_home
-    from sluice.services.installation.local import control as local
-    from sluice.services.installation.local.apply import apply_file as apply_locally
-    from sluice.services.installation.object_names import DEPLOYMENT
-    from sluice.services.rollouts.status import open_rollouts
 
     with report_new_home(target):
-        names = apply_locally(file, target.home, pin)
-        for name in names:
-            _print(f"{name} applied")
-        deployments = [one.partition("/")[2] for one in names if one.startswith(DEPLOYMENT)]
+        target, deployments = choose_installation(target).apply_file(
+            file, partial(pin_digests, target), lambda name: _print(f"{name} applied")
+        )
         attach_to_deployments(target, deployments)
-        _print_base_urls(target, deployments)
-        if deployments and not local.is_running(target.home):
-            _print("Sluice is not running; start it with `sluice up`", "yellow")
-        elif deployments and is_governed(open_rollouts(target), {}):
-            _print(f"a change may need approval; to check, run {format_hint(target, 'approvals')}")
+        for step in choose_installation(target).advise_after_apply(deployments):
+            _print(step.text, "yellow" if step.is_warning else None)
 
 
 @with_target_excluding()
@@ -125,13 +109,6 @@ def delete(
     from sluice.services.installation.choice import choose_installation
 
     _print(choose_installation(target).delete(name))
-
-
-def _print_base_urls(target: Target, names: list[str] | None = None) -> None:
-    from sluice.services.installation.base_url import describe_base_urls
-
-    for line in describe_base_urls(target, names):
-        _print(line)
 
 
 def _print(text: str, style: str | None = None) -> None:

@@ -11,8 +11,8 @@ from sluice_cli.options import (
     Output,
     OutputOption,
     WorkspaceOption,
+    complete_from_workspace,
     is_typed,
-    read_target,
     with_target_excluding,
 )
 
@@ -33,11 +33,7 @@ def _complete_model(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered version. The shell completes folder names."""
     from sluice.services.training.runs import complete_versions  # slow to import
 
-    if read_target(context).is_cluster:
-        return []
-    found = complete_versions(
-        Path(context.params.get("workspace") or DEFAULT_WORKSPACE), "models:/"
-    )
+    found = complete_from_workspace(context, complete_versions, "models:/")
     return [one for one in found if one.startswith(incomplete)]
 
 
@@ -290,7 +286,7 @@ def repair_package(
 
 
 def _require_registered(target: Target, model: str) -> None:
-    if target.is_cluster and not model.startswith("models:"):
+    if not (target.traits.reads_local_files or model.startswith("models:")):
         raise typer.BadParameter(
             f"{model} is not in a cluster's registry; use models:/NAME/3, or omit the cluster's"
             " options"

@@ -13,7 +13,7 @@ from sluice_cli.options import (
     SettingsOption,
     WorkspaceOption,
     complete_deployment,
-    is_typed,
+    warn_about_workspace,
     with_target,
 )
 
@@ -136,8 +136,8 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     and --table expands to the date of the run, in UTC.
     """
     typed = {key: value for key, value in locals().items() if key != "line"}
-    if place.is_cluster and is_typed(line, "workspace") and not (pipeline or pods):
-        typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
+    if not (pipeline or pods):
+        warn_about_workspace(place, line)
     from sluice_cli.predict import PredictOptions, run_batch
 
     raise typer.Exit(run_batch(PredictOptions(**typed)))

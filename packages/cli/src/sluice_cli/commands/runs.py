@@ -9,7 +9,7 @@ from sluice_cli.options import (
     Output,
     OutputOption,
     WorkspaceOption,
-    read_target,
+    complete_from_workspace,
     with_target_excluding,
 )
 
@@ -18,9 +18,7 @@ def _complete_run(context: typer.Context, incomplete: str) -> list[str]:
     """Complete the ID of a run."""
     from sluice.services.training.runs import complete_runs  # slow to import
 
-    if read_target(context).is_cluster:
-        return []
-    return complete_runs(context.params.get("workspace") or DEFAULT_WORKSPACE, incomplete)
+    return complete_from_workspace(context, complete_runs, incomplete)
 
 
 @with_target_excluding("workspace", home=False)

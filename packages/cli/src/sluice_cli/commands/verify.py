@@ -10,7 +10,7 @@ from sluice_cli.options import (
     Output,
     OutputOption,
     WorkspaceOption,
-    read_target,
+    complete_from_workspace,
     with_target_excluding,
 )
 
@@ -19,9 +19,7 @@ def _complete_version(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered model version."""
     from sluice.services.training.runs import complete_versions  # slow to import
 
-    if read_target(context).is_cluster:
-        return []
-    return complete_versions(context.params.get("workspace") or DEFAULT_WORKSPACE, incomplete)
+    return complete_from_workspace(context, complete_versions, incomplete)
 
 
 @with_target_excluding("workspace", home=False)
