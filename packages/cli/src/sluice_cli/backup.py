@@ -40,8 +40,7 @@ def create(
     backup = tasks.create(location, installation)
     if output is not Output.JSON:
         print_line(f"{CREATED.format(name=backup.name)}: {view.format_effort(backup.manifest)}")
-    verification = tasks.verify(backup, method) if method else None
-    pruned = tasks.prune(backup, keep, is_verified=verification is not None)
+    verification, pruned = tasks.verify_and_prune(backup, method, keep)
     if output is Output.JSON:
         print_json(view.describe(backup.manifest, verification) | asdict(pruned))
         return

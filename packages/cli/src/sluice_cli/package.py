@@ -1,13 +1,13 @@
 """Prints the results of `sluice package verify`, `repair` and `export`."""
 
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.markup import escape
 from sluice.services.installation.target import Target
-from sluice.services.packages.integrity import repair_package, verify_folder, verify_version
+from sluice.services.packages.integrity import repair_package, verify_package
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
@@ -20,20 +20,8 @@ def verify_and_print(
     model: str, target: Target, workspace: Path, output: Output, key: Path | None = None
 ) -> bool:
     """Return whether a package folder or a version is intact, and signed with the key if given."""
-    if model.startswith("models:"):
-        from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
-
-        with open_registry(target, workspace) as registry:
-            shown, (found, advice) = model, verify_version(model, registry)
-    else:
-        shown, found, advice = str(Path(model)), verify_folder(model), ""
-    if key is not None and found.difference is None:
-        from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
-        from sluice.services.packages import signing  # noqa: PLC0415 - slow to import
-
-        with open_registry(target, workspace) as registry:
-            problem = signing.find_signature_problem(model, registry, found.digest, key)
-        found = replace(found, difference=problem)
+    found, advice = verify_package(model, target, workspace, key)
+    shown = model if model.startswith("models:") else str(Path(model))
     if output is Output.JSON:
         print_json({"digest": found.digest, "difference": found.difference})
     elif found.difference is None:

@@ -193,7 +193,7 @@ def _print_text(outcome: BatchOutcome, options: PredictOptions) -> None:
     answered = report.summary.rows
     print_line(
         f"{escape(report.target)}: {format_count(report.rows, 'row')} written by"
-        f" {escape(report.model.uri)}, {answered:,} predicted, {report.rows - answered:,} rejected"
+        f" {escape(report.model.uri)}, {answered:,} predicted, {outcome.rejected:,} rejected"
     )
     for reason, rows in list(report.reasons.items())[:_SHOWN_REASONS]:
         print_line(f"{rows:>9,}  {escape(reason)}")

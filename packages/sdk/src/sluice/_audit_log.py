@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public
 
 if TYPE_CHECKING:
@@ -46,8 +46,7 @@ class AuditLogIntegrity(ClientBase):
         """
         from sluice.services.audit_log.checkpoints import make_checkpoint
 
-        file = None if to is None else make_absolute(to)
-        return make_checkpoint(self._target, None, file).checkpoint.note
+        return make_checkpoint(self._target, None, to_path(to)).checkpoint.note
 
     @public
     def download_audit_log(self, file: PathLike) -> int:

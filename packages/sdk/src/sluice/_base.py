@@ -55,3 +55,8 @@ class ClientBase:
 def make_absolute(path: PathLike) -> Path:
     """Return a path that stays valid when the working directory changes, with `~` expanded."""
     return Path(path).expanduser().absolute()
+
+
+def to_path(path: PathLike | None) -> Path | None:
+    """Like `make_absolute`, for an optional argument."""
+    return None if path is None else make_absolute(path)

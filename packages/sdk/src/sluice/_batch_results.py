@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from sluice._base import PathLike, make_absolute
+from sluice._base import PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
-from sluice._display import format_card, format_table
-from sluice._monitoring_results import build_drift_frame, build_frame
+from sluice._display import build_frame, format_card, format_table
+from sluice._monitoring_results import build_drift_frame
 from sluice._options import warn_all
 from sluice._pipeline import Schedule, build_schedule
 from sluice._rollout import show_progress
@@ -89,7 +89,7 @@ class BatchResult:
     @public
     def to_html(self, path: PathLike | None = None) -> str:
         """Return a self-contained drift report, and write it to `path` if set."""
-        return self._outcome.render_page(None if path is None else make_absolute(path))
+        return self._outcome.render_page(to_path(path))
 
     def _repr_html_(self) -> str:
         from sluice.services.monitor.wording import SIGNAL_HEAD, format_findings
@@ -111,8 +111,7 @@ def build_result(outcome: "BatchOutcome", predictions: "pd.DataFrame | None" = N
     """
     from sluice.services.messages.text import hide_passwords
 
-    report = outcome.report
-    rejected = report.rows - report.summary.rows
+    report, rejected = outcome.report, outcome.rejected
     warn_all(report.warnings, ARGUMENTS)
     if seen := report.training_rows:
         warn_all([f"the shadow left out {seen:,} of the rows, which a model has learned from"], {})

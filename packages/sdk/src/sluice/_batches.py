@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from sluice._base import PathLike, make_absolute
+from sluice._base import PathLike, to_path
 from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
 from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
@@ -270,11 +270,10 @@ class Batches(Models):
             record=record,
             engine=engine,
         )
-        file = None if settings is None else make_absolute(settings)
         return RemoteBatch(
             model=located.model,
             _batch=remote.RemoteBatch(
-                batch=batch, settings=file, host=host, image=image, target=self._target
+                batch=batch, settings=to_path(settings), host=host, image=image, target=self._target
             ),
         )
 

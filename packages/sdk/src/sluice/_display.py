@@ -1,9 +1,20 @@
-"""HTML for the display of results in notebooks. All values are escaped."""
+"""DataFrames and HTML for the display of results in notebooks. All values in HTML are escaped."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 _CELL = 'style="text-align: left; padding: 0.2em 0.6em"'
+
+
+def build_frame(names: Sequence[str], rows: Iterable[Sequence[object]]) -> "pd.DataFrame":
+    """Return a DataFrame that has these columns even without rows."""
+    import pandas as pd
+
+    return pd.DataFrame(list(rows), columns=list(names))
 
 
 def format_card(title: str, fields: Mapping[str, object], *sections: str) -> str:

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._options import to_location, to_names
 from sluice.services import defaults
@@ -195,7 +195,7 @@ class Features(ClientBase):
 
         return Scope(
             target=self._target,
-            project=None if project is None else make_absolute(project),
+            project=to_path(project),
             workspace=self._workspace,
             store=store,
             base=base,

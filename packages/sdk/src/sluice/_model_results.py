@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from typing_extensions import override
 
 from sluice._boundary import public, translate_errors
-from sluice._display import format_card, format_table
+from sluice._display import build_frame, format_card, format_table
 from sluice._options import warn_all
 from sluice.errors import InvalidInputError
 from sluice.services.installation.model_version import ModelVersion
@@ -48,9 +48,7 @@ class Model:
     @property
     def inputs(self) -> "pd.DataFrame":
         """The type and the allowed values of each input."""
-        import pandas as pd
-
-        return pd.DataFrame(self._list_inputs(), columns=list(_INPUT_FIELDS)).set_index("name")
+        return build_frame(_INPUT_FIELDS, self._list_inputs()).set_index("name")
 
     @public
     def predict(

@@ -9,8 +9,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
+from sluice._display import build_frame
 from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
 from sluice._options import format_source, to_location, to_names, warn_all
 from sluice._rollout import show_progress
@@ -179,7 +180,7 @@ class Models(ClientBase):
                 fills={str(column): str(value) for column, value in (fill or {}).items()},
                 keep_missing=to_names(keep_missing),
                 registry=registry,
-                to=None if to is None else make_absolute(to),
+                to=to_path(to),
                 name=name,
                 alias=alias,
                 register_in=register_in,
@@ -209,17 +210,13 @@ class Models(ClientBase):
         Raises:
             NotFoundError: No model has this name.
         """
-        import pandas as pd
-
         from sluice.services.installation.registry_access import open_registry
         from sluice.services.packages.versions import ListedVersion, list_versions
 
         opened = open_registry(self._target, self._workspace, None, store=False)
         with translate_errors(_ARGUMENTS), opened as registry:
             rows = [astuple(one) for one in list_versions(registry, name)]
-        return pd.DataFrame(rows, columns=[one.name for one in fields(ListedVersion)]).set_index(
-            "uri"
-        )
+        return build_frame([one.name for one in fields(ListedVersion)], rows).set_index("uri")
 
     @public
     def model_version(self, uri: str) -> ModelVersion:
@@ -256,7 +253,7 @@ class Models(ClientBase):
             open_package(self._locate_model(model, registry)) as found,
         ):
             uri, package = found
-            bundle = export_package(package, uri, None if to is None else make_absolute(to))
+            bundle = export_package(package, uri, to_path(to))
         return EdgeBundle(
             folder=bundle.folder.absolute(),
             model=uri,
@@ -272,25 +269,12 @@ class Models(ClientBase):
             model: A version, its URI, or a package folder.
             key: A public key that must have signed the package.
         """
-        from sluice.services.packages.integrity import verify_folder, verify_version
+        from sluice.services.packages.integrity import verify_package
 
         with translate_errors(_ARGUMENTS):
-            location = self._locate_model(model).model
-            if location.startswith("models:"):
-                with self._open_model_registry(model) as registry:
-                    found, _ = verify_version(location, registry)
-            else:
-                found = verify_folder(location)
-            difference = found.difference
-            if key is not None and difference is None:
-                from sluice.services.packages.signing import find_signature_problem
-
-                with self._open_model_registry(model) as registry:
-                    public_key = make_absolute(key)
-                    difference = find_signature_problem(
-                        location, registry, found.digest, public_key
-                    )
-        return PackageCheck(digest=found.digest, difference=difference)
+            located = self._locate_model(model)
+            found, _ = verify_package(located.model, located.place, located.workspace, to_path(key))
+        return PackageCheck(digest=found.digest, difference=found.difference)
 
     @public
     def repair_package(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
-from sluice._display import format_card, format_table
+from sluice._display import build_frame, format_card, format_table
 from sluice._rollout import check_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.target import Target
@@ -353,13 +353,6 @@ def build_drift_frame(columns: Iterable["ColumnStatus"]) -> "pd.DataFrame":
     ]
     names = ("column", "state", "drift", "importance", "rows", "message")
     return build_frame(names, rows).set_index("column")
-
-
-def build_frame(names: Sequence[str], rows: Iterable[Sequence[object]]) -> "pd.DataFrame":
-    """Return a DataFrame that has these columns even without rows."""
-    import pandas as pd
-
-    return pd.DataFrame(list(rows), columns=list(names))
 
 
 def _list_fields(objects: Iterable["BaseModel"], names: Sequence[str]) -> list[list[object]]:

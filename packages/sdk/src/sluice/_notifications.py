@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, to_path
 from sluice._boundary import public
 from sluice.errors import InvalidInputError
 
@@ -31,5 +31,4 @@ class Notifications(ClientBase):
                 hint="pass a copy as `file`",
                 code="NoReceivers",
             )
-        path = None if file is None else make_absolute(file)
-        return send_test_notifications(self._target.home, receivers, path)
+        return send_test_notifications(self._target.home, receivers, to_path(file))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
-from sluice._display import format_card, format_table
+from sluice._display import build_frame, format_card, format_table
 from sluice.services.messages.python_wording import render
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Rehearsal:
             for one, sample in zip(self.details["candidates"], self._report.samples, strict=True)
         )
         columns = ("candidate", "runs", *_OUTCOMES, "seconds", "extra_bad")
-        return _to_frame(columns, rows).set_index("candidate")
+        return build_frame(columns, rows).set_index("candidate")
 
     @public
     def to_html(self, path: PathLike) -> None:
@@ -106,7 +106,7 @@ def build_impact(found: Mapping[str, Any], arguments: Mapping[str, str]) -> Impa
     """Convert the result of a trace, and name Python arguments in its advice."""
 
     def convert(rows: Iterable[Mapping[str, Any]], *columns: str) -> "pd.DataFrame":
-        return _to_frame(columns, ([convert_cell(row[name]) for name in columns] for row in rows))
+        return build_frame(columns, ([convert_cell(row[name]) for name in columns] for row in rows))
 
     def convert_cell(value: object) -> object:
         return render(value, arguments) if isinstance(value, str) else value
@@ -153,7 +153,7 @@ def build_diagnosis(results: Sequence["CheckResult"]) -> Diagnosis:
         (str(one.group), one.object, str(one.status), one.message, one.next_command)
         for one in results
     )
-    checks = _to_frame(("group", "object", "status", "message", "command"), rows)
+    checks = build_frame(("group", "object", "status", "message", "command"), rows)
     return Diagnosis(failed=found["failed"], counts=found["counts"], checks=checks)
 
 
@@ -221,12 +221,6 @@ class Restoration:
 
     def _repr_html_(self) -> str:
         return format_card(f"Restored {self.name}", self.files, _format_paragraphs(self.notes))
-
-
-def _to_frame(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> "pd.DataFrame":
-    import pandas as pd
-
-    return pd.DataFrame(list(rows), columns=list(columns))
 
 
 def _format_frame(frame: "pd.DataFrame") -> str:

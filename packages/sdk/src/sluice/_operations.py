@@ -270,8 +270,7 @@ class Operations(ClientBase):
         kept = None if keep is None else _to_count(keep, "keep", 1)
         with translate_errors(_BACKUP), show_progress(is_shown=progress):
             created = tasks.create(to_location(location, "location"), installation)
-            verification = tasks.verify(created, method) if method else None
-            pruned = tasks.prune(created, kept, is_verified=verification is not None)
+            verification, pruned = tasks.verify_and_prune(created, method, kept)
         return build_backup(view.describe(created.manifest, verification) | asdict(pruned))
 
     @public

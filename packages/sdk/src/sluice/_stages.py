@@ -1,9 +1,8 @@
 """Signed packages, bills of materials, and promotion between stages."""
 
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
 
@@ -65,7 +64,7 @@ class Stages(Models):
 
         with translate_errors(_ARGUMENTS), self._open_model_registry(model) as registry:
             location = self._locate_model(model).model
-            return sign_model(location, registry, _to_path(key), _to_path(signature))
+            return sign_model(location, registry, to_path(key), to_path(signature))
 
     @public
     def bill_of_materials(self, model: ModelReference) -> dict[str, Any]:
@@ -78,12 +77,10 @@ class Stages(Models):
     @public
     def attest(self, model: ModelReference) -> list[str]:
         """Submit a package's evaluation and signatures as ModelAttestations, and return names."""
-        from sluice.services.approvals.attestations import build_attestations, submit_to
+        from sluice.services.approvals.attestations import attest_model
 
-        located = self._locate_model(model)
-        with self._open_model_registry(model) as registry:
-            found = build_attestations(located.model, registry, located.digest)
-        return submit_to(self._target, found)
+        found = self._locate_model(model)
+        return attest_model(self._target, found.workspace, found.model, found.digest, found.place)
 
     @public
     def export_stage(
@@ -101,7 +98,7 @@ class Stages(Models):
         """
         from sluice.services.stages.statements import export_statement
 
-        return export_statement(self._target, name, digest, _to_path(to))
+        return export_statement(self._target, name, digest, to_path(to))
 
     @public
     def verify_stage(
@@ -129,7 +126,7 @@ class Stages(Models):
 
         with translate_errors(_ARGUMENTS):
             wanted = {"stage": stage, "min_soak": min_soak, "digest": digest}
-            return verify_file(self._target, make_absolute(file), key=_to_path(key), **wanted)
+            return verify_file(self._target, make_absolute(file), key=to_path(key), **wanted)
 
     @public
     def promote_stage(
@@ -161,13 +158,9 @@ class Stages(Models):
             name=name,
             source=Site(target=self._target, workspace=self._workspace),
             destination=Site(target=to._target, workspace=to._workspace) if to else None,  # noqa: SLF001 - the same class
-            to_file=_to_path(to_file),
-            manifest=_to_path(file),
+            to_file=to_path(to_file),
+            manifest=to_path(file),
             digest=digest,
         )
         with translate_errors(_ARGUMENTS):
             return promote_model(request)
-
-
-def _to_path(path: PathLike | None) -> Path | None:
-    return None if path is None else make_absolute(path)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public
 from sluice._options import to_location
 from sluice._pipeline import TrainingPipeline
@@ -128,7 +128,7 @@ class Training(ClientBase):
         """
         from sluice._helper import call_once
 
-        base = None if folder is None else make_absolute(folder)
+        base = to_path(folder)
         with show_progress(is_shown=progress):
             found: Verification = call_once(
                 "verify", self._name_version(model), base, self._workspace, self._target
@@ -159,7 +159,7 @@ class Training(ClientBase):
         path = make_absolute(to_location(project, "project"))
         options = PipelineOptions(
             file=path / PROJECT_FILE if path.is_dir() else path,
-            settings=None if settings is None else make_absolute(settings),
+            settings=to_path(settings),
             host=host,
             image=image,
             target=self._target,

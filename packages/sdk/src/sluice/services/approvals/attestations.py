@@ -109,10 +109,12 @@ def build_object(spec: AttestationSpec, namespace: str = "") -> Object:
     }
 
 
-def attest_model(target: Target, workspace: Path, model: str) -> list[str]:
-    """Submit the attestations of a model to an installation, and return their names."""
-    with open_registry(target, workspace) as registry:
-        found = build_attestations(model, registry)
+def attest_model(
+    target: Target, workspace: Path, model: str, digest: str = "", source: Target | None = None
+) -> list[str]:
+    """Submit the attestations of a model from `source` or the target, and return their names."""
+    with open_registry(source or target, workspace) as registry:
+        found = build_attestations(model, registry, digest)
     return submit_to(target, found)
 
 

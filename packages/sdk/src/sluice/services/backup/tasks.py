@@ -132,11 +132,14 @@ def verify(backup: Backup, method: Method) -> Verification:
     return verification
 
 
-def prune(backup: Backup, keep: int | None, *, is_verified: bool) -> Pruned:
-    """Delete all but the newest `keep` backups. Without `keep`, delete none."""
-    pruned = expire_backups(backup, keep, _now(), is_verified=is_verified) if keep else Pruned()
+def verify_and_prune(
+    backup: Backup, method: Method | None, keep: int | None
+) -> tuple[Verification | None, Pruned]:
+    """Verify a new backup if there is a method, then delete all but the newest `keep`, if set."""
+    verification = verify(backup, method) if method else None
+    pruned = expire_backups(backup, keep, _now(), is_verified=bool(method)) if keep else Pruned()
     _warn_about_pruning(pruned)
-    return pruned
+    return verification, pruned
 
 
 def restore(

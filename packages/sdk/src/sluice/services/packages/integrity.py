@@ -1,6 +1,7 @@
 """Verifies a package, and repairs that of a registered version."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -8,19 +9,37 @@ from sluice_package.digest import MANIFEST
 from sluice_package.errors import DifferentContentError
 from sluice_package.verify import Verification, verify
 
+from sluice.services.installation.target import Target
+
 if TYPE_CHECKING:
     from sluice_components.register.repair import Repair
 
     from sluice.services.installation.registry import Registry
 
 
-def verify_folder(folder: str) -> Verification:
-    """Compare a package with its manifest."""
-    return verify(folder)
+def verify_package(
+    model: str, target: Target, workspace: Path, key: Path | None
+) -> tuple[Verification, str]:
+    """Verify a folder or a version, and any key's signature. Also return how to repair damage."""
+    is_version = model.startswith("models:")
+    if not is_version:
+        found, advice = verify(model), ""
+        if key is None or found.difference is not None:
+            return found, advice
+    from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
+
+    with open_registry(target, workspace) as registry:
+        if is_version:
+            found, advice = _verify_version(model, registry)
+        if key is not None and found.difference is None:
+            from sluice.services.packages.signing import find_signature_problem  # noqa: PLC0415 - slow to import
+
+            problem = find_signature_problem(model, registry, found.digest, key)
+            found = replace(found, difference=problem)
+    return found, advice
 
 
-def verify_version(model: str, registry: "Registry") -> tuple[Verification, str]:
-    """Compare a version with its digest. Return the result, and how to repair any damage."""
+def _verify_version(model: str, registry: "Registry") -> tuple[Verification, str]:
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
     from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
     from sluice_components.register.repair import advise_repair  # noqa: PLC0415 - slow to import

@@ -27,6 +27,11 @@ class BatchOutcome:
         """Whether any signal is in alarm."""
         return any(finding.alarm for finding in self.drift.findings)
 
+    @property
+    def rejected(self) -> int:
+        """The number of rows without a prediction."""
+        return self.report.rows - self.report.summary.rows
+
     def render_page(self, path: Path | None = None) -> str:
         """Return the drift report as an HTML page, and write it to `path` if that is set."""
         from sluice.services.monitor import report  # noqa: PLC0415 - slow to import
@@ -51,7 +56,7 @@ class BatchOutcome:
             "revision": model.revision or None,
             "source": report.source,
             "target": report.target,
-            "rows": {"read": report.rows, "answered": answered, "refused": report.rows - answered},
+            "rows": {"read": report.rows, "answered": answered, "refused": self.rejected},
             "reasons": report.reasons,
             "warnings": report.warnings,
             "recorded": report.recorded,
