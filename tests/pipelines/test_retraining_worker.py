@@ -155,7 +155,7 @@ def test_a_leftover_run_that_never_ends_is_reported_and_not_blamed_on_the_inputs
     monkeypatch.setattr("sluice_monitor.retraining.kubeflow.TERMINATION_SECONDS", 0)
     project = tumour_project(tmp_path)
     options = TrainingOptions(
-        file=tmp_path / "sluice.yaml", workspace=tmp_path, is_cluster=True, uses_kubeflow=True
+        file=tmp_path / "sluice.yaml", workspace=tmp_path, is_in_pod=True, uses_kubeflow=True
     )
     with kubeflow_double() as double:
         settings = {"host": double.url, "base": str(tmp_path), "tracking_uri": double.url}
@@ -171,7 +171,7 @@ def test_a_leftover_run_that_never_ends_is_reported_and_not_blamed_on_the_inputs
 def test_kubeflow_gets_one_run_for_a_request_after_a_leftover_has_ended(trained, tmp_path) -> None:
     project = tumour_project(tmp_path)
     options = TrainingOptions(
-        file=tmp_path / "sluice.yaml", workspace=tmp_path, is_cluster=True, uses_kubeflow=True
+        file=tmp_path / "sluice.yaml", workspace=tmp_path, is_in_pod=True, uses_kubeflow=True
     )
     with ThreadPoolExecutor() as pool, kubeflow_double() as double:
         settings = {"host": double.url, "base": str(tmp_path), "tracking_uri": trained[1]}

@@ -63,8 +63,8 @@ class TrainingOptions:
 
     file: Path
     workspace: Path
-    is_cluster: bool = False
-    """Whether the cluster.yaml next to the project locates the data and the registry."""
+    is_in_pod: bool = False
+    """Whether the workspace is temporary, and cluster.yaml locates the data and the registry."""
     uses_kubeflow: bool = False
     runner: ModuleRunner | None = None
 
@@ -136,7 +136,7 @@ def _load_project(file: Path, uri: str) -> Project:
 
 
 def _load_settings(options: TrainingOptions) -> ClusterSettings:
-    if not options.is_cluster:
+    if not options.is_in_pod:
         return ClusterSettings()
     file = options.file.parent / FILE
     settings = load_settings(file, log.warning) if file.exists() else ClusterSettings()
@@ -188,7 +188,7 @@ class _Training:
     def _find_registry(self) -> str:
         from sluice_pipelines.workspace import Workspace  # noqa: PLC0415
 
-        if self.options.is_cluster:
+        if self.options.is_in_pod:
             return self.settings.tracking_uri
         return Workspace(root=self.options.workspace.absolute()).tracking_uri
 
@@ -207,7 +207,7 @@ class _Training:
                 trainer=TRAINER,
             )
         except PipelineFailedError as error:
-            if self.options.is_cluster:  # the file is deleted with the Pod
+            if self.options.is_in_pod:  # the file is deleted with the Pod
                 log.warning("%s", Path(error.log).read_text(encoding="utf-8", errors="replace"))
             raise
         for warning in result_text.list_warnings(result, self.project):

@@ -82,7 +82,7 @@ def _run(options: argparse.Namespace, request: Request) -> Report:
         chosen = TrainingOptions(
             file=options.project,
             workspace=options.workspace or Path(gettempdir()) / "workspace",
-            is_cluster=options.workspace is None,
+            is_in_pod=options.workspace is None,
             uses_kubeflow=options.kubeflow,
             runner=runner,
         )
