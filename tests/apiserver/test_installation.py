@@ -1,5 +1,6 @@
 """The contract of `Installation`, on a state directory and on a real API server."""
 
+import json
 from functools import partial
 from pathlib import Path
 
@@ -42,12 +43,41 @@ def apply(installation, *documents):
 
 
 @pytest.fixture(params=["local", "cluster"])
-def installation(request, tmp_path):
+def target(request, tmp_path):
     if request.param == "local":
-        return choose_installation(Target(home=tmp_path / ".sluice"))
+        return Target(home=tmp_path / ".sluice")
     plane, namespace = map(request.getfixturevalue, ("control_plane", "namespace"))
     install_kinds(plane)
-    return choose_installation(Target(kubeconfig=plane.kubeconfig, namespace=namespace))
+    return Target(kubeconfig=plane.kubeconfig, namespace=namespace)
+
+
+@pytest.fixture
+def installation(target):
+    return choose_installation(target)
+
+
+def test_the_traits_agree_with_the_behaviour(target, installation, tmp_path):
+    traits = target.traits
+    assert installation.open_access().traits == traits
+    assert installation.is_running() is not traits.needs_start
+    assert (installation.locate_file() is not None) is traits.reads_local_files
+    assert bool(installation.locate_registry(tmp_path)) is traits.reads_local_files
+    assert ("namespace" in target.selectors) is traits.has_namespaces
+    assert (installation.format_gateway() == "GATEWAY") is traits.runs_pods
+
+
+def test_an_applied_file_is_followed_by_the_next_step(target, installation, tmp_path):
+    file, names = tmp_path / "churn.yaml", []
+    documents = (
+        {"apiVersion": "sluice.dev/v1alpha1", **one} for one in (build_deployment(), TEMPLATE)
+    )
+    file.write_text("\n---\n".join(map(json.dumps, documents)))
+    assert installation.apply_file(file, on_applied=names.append) == (target, ["churn"])
+    assert names == ["gatetemplate/common", "modeldeployment/churn"]
+    [step] = installation.advise_after_apply(["churn"])
+    assert ("sluice up" if target.traits.needs_start else "rollout watch churn") in step.text
+    assert step.is_warning is target.traits.needs_start
+    assert list(installation.advise_after_apply([])) == []
 
 
 def test_applied_objects_are_reported_and_take_effect(installation):
@@ -76,6 +106,18 @@ def test_a_spec_is_replaced_only_if_its_templates_exist(installation):
     with pytest.raises(SpecError, match="absent"):
         replace(build_deployment("models:/churn/3", gateTemplates=[{"name": "absent"}]))
     assert rollouts.wanted("churn").spec.model.uri == "models:/churn/2"
+
+
+def test_replacing_the_model_keeps_the_rest_of_the_deployment(installation):
+    metadata = {"name": "churn", "labels": {"team": "shop"}}
+    apply(installation, build_deployment() | {"metadata": metadata}, TEMPLATE)
+    rollouts = installation.open_rollouts()
+    before = rollouts.find("churn")
+    installation.replace_model(before, {"uri": "models:/churn/2"})
+    after = rollouts.find("churn")
+    assert after["spec"]["model"]["uri"] == "models:/churn/2"
+    assert after["spec"] | {"model": None} == before["spec"] | {"model": None}
+    assert after["metadata"]["labels"] == metadata["labels"]
 
 
 def test_a_template_is_deleted_only_after_its_deployments(installation):
@@ -142,11 +184,35 @@ def test_the_users_online_store_takes_precedence(installation, monkeypatch):
         assert url == "redis://store.invalid/0"
 
 
+def test_only_a_shared_ledger_is_assumed_to_delete_predictions(target, installation):
+    spec = parse(build_deployment()).deployments[0].spec
+    assert (installation.assume_retention(spec) is not None) is target.traits.is_shared
+    assert "at least 90" in installation.retention_advice.format(days=90)
+
+
+def test_optional_services_may_be_absent(installation):
+    with installation.open_services(required=False) as services:
+        assert services is None
+
+
+def test_a_model_is_imported_into_the_installations_own_registry(target, installation, tmp_path):
+    opened = installation.open_destination(tmp_path, "")
+    if target.traits.reads_local_files:
+        with opened as (uri, artifacts):
+            assert uri == installation.locate_registry(tmp_path)
+            assert Path(artifacts).is_relative_to(tmp_path)
+        return
+    with pytest.raises(CodedError) as raised, opened:
+        pass
+    assert raised.value.code == "NotInstalled"
+
+
 @pytest.mark.parametrize(
-    ("method", "argument"), [("open_ledger", "label"), ("open_router", "churn")]
+    ("method", "arguments"),
+    [("open_ledger", ["label"]), ("open_router", ["churn"]), ("locate_prediction_log", [])],
 )
-def test_a_missing_service_is_reported_with_a_hint(installation, method, argument):
-    with pytest.raises(CodedError) as raised, getattr(installation, method)(argument):
+def test_a_missing_service_is_reported_with_a_hint(installation, method, arguments):
+    with pytest.raises(CodedError) as raised, getattr(installation, method)(*arguments):
         pass
     assert raised.value.code in {"NotInstalled", "LedgerNotFound", "NotRunning"}
     assert "-n " in raised.value.hint

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.local.retention import set_retention
 from sluice.services.installation.target import Target
-from sluice.services.policy.plan_forecast import find_cluster_retention
 from sluice_core.api.v1alpha1 import Spec
 from sluice_package.seal import seal
 from support.admission.objects import ERRORS, SLO, deployment, template
@@ -231,4 +231,4 @@ def test_the_plan_describes_segments_only_if_the_package_has_some(tmp_path, has_
 def test_the_assumed_retention_of_a_cluster_follows_the_maturity(maturity, days):
     gates = [SLO, DETECTION | {"labels": {"maturity": maturity}}]
     spec = Spec.model_validate(deployment(strategy={"type": "Shadow"}, gates=gates)["spec"])
-    assert find_cluster_retention(spec).days == days
+    assert choose_installation(Target(namespace="shop")).assume_retention(spec).days == days

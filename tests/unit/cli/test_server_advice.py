@@ -4,9 +4,8 @@ import json
 
 import pytest
 import yaml
-from sluice.services.installation.local.control import Endpoint
+from sluice.services.installation.local import control
 from sluice.services.installation.target import Target
-from sluice.services.own_server import manifest
 from sluice_cli.main import app
 from sluice_operator.laptop.lock import hold_lock
 from support.console.client import open_console
@@ -71,8 +70,8 @@ def test_the_audit_expects_no_traffic_in_log_only_mode(site):
 
 
 def test_a_draft_names_the_port_that_sluice_listens_on(site, monkeypatch):
-    endpoint = Endpoint(url="http://127.0.0.1:9123", pid=1, workspace=None)
-    monkeypatch.setattr(manifest, "find_endpoint", lambda _: endpoint)
+    endpoint = control.Endpoint(url="http://127.0.0.1:9123", pid=1, workspace=None)
+    monkeypatch.setattr(control, "find_endpoint", lambda _: endpoint)
     options = '--request {"x":1} --response {"price":2.5} --objective amount'
     assert endpoint.url in run(site, f"rollout init new --url {site.url}/predict {options}")
 

@@ -3,7 +3,8 @@
 import json
 
 import pytest
-from sluice.services.installation.local.apply import apply_file
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.target import Target
 from sluice_core.errors import SpecError
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.controller.recorder import build_owner_reference
@@ -79,8 +80,9 @@ def test_the_retraining_project_is_resolved_relative_to_the_applied_file(tmp_pat
     spec = {"model": {"uri": "models:/churn@challenger"}, "retraining": {"project": "sluice.yaml"}}
     file, home = tmp_path / "churn.yaml", Home(root=tmp_path / "home")
     file.write_text(json.dumps(wanted("", **spec).to_dict()))
+    installation = choose_installation(Target(home=home.root))
     with raises(SpecError, "ProjectFileNotFound", "sluice.yaml"):
-        apply_file(file, home.root)
+        installation.apply_file(file)
     (tmp_path / "sluice.yaml").touch()
-    apply_file(file, home.root)
+    installation.apply_file(file)
     assert home.wanted(NAME).spec.retraining.project == str(tmp_path / "sluice.yaml")

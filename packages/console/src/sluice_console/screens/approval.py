@@ -163,7 +163,7 @@ def _record(visit: Visit, target: Target, sheet: Sheet, choice: Choice, back: st
         role=choice.role or None,
         reason=form.get("reason", ""),
         expires=form.get("expires", "").strip() or None,
-        by=None if target.is_cluster else form.get("by"),
+        by=None if target.traits.authenticates_users else form.get("by"),
         after=form.get("seen", ""),
     )
     if is_recorded(request, intent):

@@ -4,6 +4,7 @@ from http import HTTPStatus
 
 from fastapi import APIRouter, Response
 from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.installation.choice import choose_installation
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.monitor import retraining
 from sluice.services.monitor.objects import StaleRequestError
@@ -73,6 +74,7 @@ def _render(
         found=found,
         selected=found.select_column(column),
         retraining=runs,
+        retraining_example=choose_installation(target).retraining_example,
         denial=visit.access.find_denial(retraining.RETRAIN, namespace),
         format_cause=retraining.format_cause,
         format_detail=retraining.format_detail,

@@ -61,7 +61,9 @@ def show_overview(
         locate=_locate,
         namespaces=namespaces,
         target=target,
-        is_demo=not (overview.rows or target.is_cluster) and is_demo_running(target.home),
+        is_demo=not overview.rows
+        and target.traits.reads_local_files
+        and is_demo_running(target.home),
     )
 
 

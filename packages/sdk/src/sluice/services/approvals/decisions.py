@@ -72,7 +72,7 @@ def parse_intent(
             hint="state briefly why you made this decision",
             code="InvalidValue",
         )
-    if by is not None and target.is_cluster:
+    if by is not None and target.traits.authenticates_users:
         raise SpecError(
             Text(
                 "{--as} applies only to local mode, because a cluster records the authenticated"

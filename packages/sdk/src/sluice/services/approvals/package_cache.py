@@ -37,7 +37,7 @@ def load_attestations(target: Target, uid: str, model: Model) -> list[Attestatio
     if is_server_uri(model.uri):
         return []
     uri = hide_passwords(model.uri)
-    if target.is_cluster and not parse_version(model.uri):
+    if target.traits.is_shared and not parse_version(model.uri):
         # Any other URI would let the author of a spec choose what this process reads.
         raise InvalidInputError(
             f"{uri} is not a version in the model registry, so its package is not read",

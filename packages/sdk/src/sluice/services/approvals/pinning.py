@@ -23,7 +23,8 @@ def pin_digests(
     target: Target, wanted: Documents, workspace: Path = DEFAULT_WORKSPACE
 ) -> Documents:
     """Return the objects with the digest of each governed model that lacks one."""
-    has_policy = not target.is_cluster and any(
+    # With several namespaces, a policy in the same file may be meant for other deployments.
+    has_policy = not target.traits.has_namespaces and any(
         isinstance(one, GovernancePolicy) for one in wanted.governance
     )
     pinned = (_pin(target, one, workspace, has_policy=has_policy) for one in wanted.deployments)
@@ -36,7 +37,7 @@ def _pin(
     model, name = wanted.spec.model, wanted.metadata.name
     if model.digest or parse_alias(model.uri):
         return wanted
-    if target.is_cluster and not target.namespace:
+    if target.traits.has_namespaces and not target.namespace:
         stated = (wanted.metadata.model_extra or {}).get("namespace")
         target = replace(target, namespace=str(stated or ""))
     if not (has_policy or is_governed(open_rollouts(target), wanted.to_dict())):

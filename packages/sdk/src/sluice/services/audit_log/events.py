@@ -90,7 +90,7 @@ def deliver_pending(target: Target, workspace: Path) -> None:
     if target.backends:  # the console's Pod has no kubeconfig, and runs no commands that log events
         return
     folders = [(role, _locate_pending(target, role)[0]) for role in _ROLES]
-    if not target.is_cluster:
+    if target.traits.reads_local_files:
         folders[1:] = [("", EventFolder(workspace / AUDIT_FOLDER, keep=True))]
     for role, folder in folders:
         if folder.list_files():

@@ -83,8 +83,8 @@ def _fetch_champion(file: Path, workspace: Path, target: Target) -> str | None:
     from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415
 
     project = load_project(file)
-    named = None if target.is_cluster else find_user_registry()
-    if project.champion is None or not (named or target.is_cluster):
+    named = find_user_registry() if target.traits.reads_local_files else None
+    if project.champion is None or named == "":  # the workspace's registry needs no copy
         return None
     name, own = project.registered_name, Workspace(root=workspace.absolute())
     with open_registry(target, workspace, named) as registry:

@@ -32,7 +32,6 @@ from sluice.services.approvals.attach import attach_to_deployments
 from sluice.services.audit_log.events import forward_training, submit_event
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
-from sluice.services.installation.local import control as local
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.registry_access import open_registry
@@ -116,8 +115,9 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
     """
     name = choose_name(request)
     _check_policy(request)
-    if not target.is_cluster:
-        _check_local(target, workspace, request.model)
+    if target.traits.reads_local_files:
+        _check_origin(workspace, request.model)
+    choose_installation(target).check_workspace(workspace)
     with _DEPLOYING, ExitStack() as resources:
         place = _Place(target, workspace, resources)
         body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
@@ -202,7 +202,7 @@ def choose_name(request: DeployRequest) -> str:
     return name
 
 
-def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> None:
+def _check_origin(workspace: Path, model: ModelVersion | str) -> None:
     if isinstance(model, ModelVersion) and model.workspace is None:
         raise SpecError(
             f"{model} is registered in a cluster, but this client uses local mode",
@@ -216,7 +216,6 @@ def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> 
             hint=f"use Client(workspace={str(own)!r})",
             code="WorkspaceMismatch",
         )
-    local.check_workspace(target.home, workspace)
 
 
 def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
@@ -226,7 +225,8 @@ def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
         return _Release(uri=model, model=Model(uri=model), open_package=opener)
     registry = place.registry
     uri, digest = (model, "") if isinstance(model, str) else (model.uri, model.digest)
-    if isinstance(model, ModelVersion) and model.workspace and registry.target.is_cluster:
+    needs_copy = not place.target.traits.reads_local_files
+    if isinstance(model, ModelVersion) and model.workspace and needs_copy:
         uri = _publish(model, model.workspace, registry)
     found = registry.find_version(uri)
     _check_digest(registry, uri, found.digest, digest)
@@ -302,9 +302,9 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     model = {"uri": release.uri, "digest": digest or None}
     spec = _merge_spec({**spec, "model": model}, request.policy)
     wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
-    announce = (lambda one: inform(f"{one} created")) if target.is_cluster else lambda _: None
+    announce = (lambda one: inform(f"{one} created")) if target.traits.is_shared else lambda _: None
     choose_installation(target).apply(wanted, source="policy", base=Path.cwd(), on_applied=announce)
-    if needs_token and target.is_cluster:
+    if needs_token:
         hint = format_hint(target, "token", "create", name, "CLIENT")
         warn(
             Text(

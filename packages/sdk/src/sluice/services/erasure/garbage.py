@@ -87,7 +87,7 @@ def collect_garbage(
         InvalidInputError: The target is a cluster.
         NotFoundError: There is neither a workspace nor a state directory.
     """
-    if target.is_cluster:
+    if not target.traits.reads_local_files:
         raise InvalidInputError(
             "gc frees only local data; in a cluster, use the ledger's retention period and the"
             " lifecycle rules of the object store",

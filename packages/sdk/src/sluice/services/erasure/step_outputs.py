@@ -88,7 +88,7 @@ def erase_workspace(erasure: Erasure) -> Removal | None:
 
 def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
-    if not erasure.target.is_cluster:
+    if not erasure.target.traits.runs_pods:
         return None
     from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 

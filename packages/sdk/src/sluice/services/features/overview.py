@@ -96,9 +96,10 @@ class _CachingReader(ModelReader):
 def find_used_views(target: Target) -> Inventory:
     """Return the views of a namespace's deployments, and in local mode also of the project."""
     scope = Scope(target=target, workspace=choose_installation(target).find_workspace())
-    with open_registry(target, scope.workspace, None if target.is_cluster else "") as registry:
+    is_shared = target.traits.is_shared
+    with open_registry(target, scope.workspace, None if is_shared else "") as registry:
         reader = _CachingReader(scope, registry)
-        if not target.is_cluster:
+        if not is_shared:
             return take_inventory(scope, registry, reader=reader)
         # The operator may have refused the model in a spec.
         add_deployments(found := Inventory(), target, reader, only_accepted=True)
@@ -107,13 +108,14 @@ def find_used_views(target: Target) -> Inventory:
 
 def read_copies(target: Target, used: Inventory) -> Copies:
     """Read the online store. A cluster's is shared, so only the views in `used` are returned."""
-    if target.is_cluster and not used.views:
+    is_shared = target.traits.is_shared
+    if is_shared and not used.views:
         return Copies(stored={}, now=read_clock())
     with open_target_store(target) as store:
         stored = {
             status.spec.digest: status
             for status in store.list_views()
-            if status.spec.digest in used.users or not target.is_cluster
+            if status.spec.digest in used.users or not is_shared
         }
         return Copies(stored=stored, now=read_clock())
 

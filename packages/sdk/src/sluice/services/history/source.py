@@ -15,6 +15,7 @@ from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
 from sluice.services.history.verify_record import find_mismatches
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target
 
@@ -66,14 +67,12 @@ def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAtte
             "specify a ModelDeployment, or pass a file with its RolloutRun to -f",
             code="MissingArgument",
         )
-    if source.is_cluster:
-        from sluice.services.history.cluster import list_runs  # noqa: PLC0415 - slow to import
+    if folder := choose_installation(source).locate_file():
+        return _attempt_from_home(open_home(folder), name, attempt)
+    from sluice.services.history.cluster import list_runs  # noqa: PLC0415 - slow to import
 
-        runs = list_runs(source, name)
-        return _attempt_from_runs(
-            runs, name, attempt, f"namespace {runs[0]['metadata']['namespace']}"
-        )
-    return _attempt_from_home(open_home(source.home), name, attempt)
+    runs = list_runs(source, name)
+    return _attempt_from_runs(runs, name, attempt, f"namespace {runs[0]['metadata']['namespace']}")
 
 
 def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:

@@ -23,7 +23,6 @@ from sluice.services.impact.graph import Graph, build_graph
 from sluice.services.impact.models import Model, Track, is_local, read_lineage, read_registry
 from sluice.services.impact.project_files import find_project_files
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
@@ -172,7 +171,7 @@ def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> No
     for file in sorted({file.resolve(): file for file in reversed(files)}.values()):
         with found.record_gap("project"):
             options = PipelineOptions(file=file, settings=None)
-            cluster = options.load_cluster() if target.is_cluster else None
+            cluster = options.load_cluster() if target.traits.runs_pods else None
             found.projects.append(
                 ProjectFile(file=file, project=load_project(file), cluster=cluster)
             )
@@ -182,10 +181,9 @@ def _add_models(found: Inventory, scope: Scope) -> None:
     def read(uri: str) -> None:
         found.models.update((one.uri, one) for one in read_registry(uri, track=scope.track))
 
-    is_cluster = scope.target.is_cluster
-    usual = find_default_uri() if is_cluster else tracking_uri(scope.workspace)
-    uri = scope.registry or usual or ""
-    if is_cluster and not uri:
+    installation = choose_installation(scope.target)
+    uri = scope.registry or installation.locate_registry(scope.workspace) or find_default_uri()
+    if not uri:
         try:
             with open_registry(scope.target, scope.workspace) as registry:
                 read(registry.uri)

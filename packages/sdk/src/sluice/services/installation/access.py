@@ -45,17 +45,12 @@ class Access(ABC):
     """What one user may do. It remembers the API server's responses, so use it for one request."""
 
     def __init__(self, target: Target) -> None:
-        self.target = target
+        self.target, self.traits = target, target.traits
         self._kept, self._is_refresh = KeptLists(), False
 
     def share_lists(self, kept: KeptLists, *, is_refresh: bool) -> None:
         """Keep long lists for later requests, which read only their changes."""
         self._kept, self._is_refresh = kept, is_refresh
-
-    @property
-    def is_cluster(self) -> bool:
-        """Whether the installation is a cluster."""
-        return self.target.is_cluster
 
     @cached_property
     @abstractmethod

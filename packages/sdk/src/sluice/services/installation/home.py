@@ -17,7 +17,7 @@ from sluice.services.messages.notices import warn
 @contextmanager
 def report_new_home(target: Target) -> Iterator[None]:
     """Warn if the block creates the default state directory, because -n is easy to forget."""
-    is_new = not (target.is_cluster or target.is_home_given or target.home.exists())
+    is_new = not (target.is_explicit or target.home.exists())
     yield
     if is_new and target.home.exists():
         warn(

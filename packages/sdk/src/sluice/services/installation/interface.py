@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from sluice_ledger.interface import Ledger
 
     from sluice.services.installation.access import Access
+    from sluice.services.installation.cluster_services import ClusterServices
     from sluice.services.installation.registry import Registry
     from sluice.services.installation.token_store import FileStore, SecretStore
 
@@ -62,6 +63,8 @@ class Installation(ABC):
     """How often to read the findings of a monitor that a user follows."""
     retraining_example: ClassVar[str]
     """The shortest valid content of `spec.retraining`."""
+    retention_advice: ClassVar[str]
+    """Follows the result of `assume_retention` in a message, if `{days}` days are needed."""
 
     def __init__(self, target: Target) -> None:
         self._target = target
@@ -146,6 +149,14 @@ class Installation(ABC):
         """
 
     @abstractmethod
+    def replace_model(self, body: Object, model: Object) -> None:
+        """Change only `spec.model` of a stored deployment.
+
+        Raises:
+            ConflictError: The deployment in a cluster has changed since it was read.
+        """
+
+    @abstractmethod
     def delete(self, name: str) -> str:
         """Delete a deployment or `KIND/NAME`, and describe the result.
 
@@ -204,12 +215,29 @@ class Installation(ABC):
         """Return the user's name and rights."""
 
     @abstractmethod
+    def open_services(
+        self, *, required: bool = True
+    ) -> AbstractContextManager[ClusterServices | None]:
+        """Open the services that Helm installed. Local mode has none, so it yields None.
+
+        Unless they are `required`, a namespace without them yields None too, with a warning.
+        """
+
+    @abstractmethod
     def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
         """Open the installation's own ledger. See `open_named_ledger`."""
 
     @abstractmethod
     def read_retention(self) -> timedelta | None:
         """Return the ledger's retention period, if a user has set one."""
+
+    @abstractmethod
+    def assume_retention(self, spec: Spec) -> timedelta | None:
+        """Return how long the ledger would keep a spec's predictions, without contacting it."""
+
+    @abstractmethod
+    def locate_prediction_log(self) -> AbstractContextManager[tuple[str, str]]:
+        """Return the URL for a `PredictionLogger`, and its token or "" for the user's own."""
 
     @abstractmethod
     def locate_pending_events(self, role: str) -> tuple[Path, str]:
@@ -230,6 +258,19 @@ class Installation(ABC):
         """Open the registry of the deployments. Local mode ignores MLflow's variables."""
 
     @abstractmethod
+    def open_destination(
+        self, workspace: Path, named: str
+    ) -> AbstractContextManager[tuple[str, str]]:
+        """Return the URI of the registry for an imported model, and `prepare_registry`'s result.
+
+        Local mode uses the `named` registry, if there is one, instead of the workspace's.
+        """
+
+    @abstractmethod
+    def locate_registry(self, workspace: Path) -> str:
+        """Return the URI of the installation's registry, or "" if it must be opened first."""
+
+    @abstractmethod
     def prepare_registry(self, workspace: Path) -> str:
         """Return where new versions store their files, or "" if the registry chooses the place."""
 
@@ -248,6 +289,10 @@ class Installation(ABC):
     @abstractmethod
     def advise_on_controller(self) -> str:
         """Return what to do if no controller has processed an object."""
+
+    @abstractmethod
+    def format_gateway(self) -> str:
+        """Return the URL at which clients will reach the models, or a placeholder for it."""
 
     @abstractmethod
     def format_monitor_check(self) -> str:

@@ -16,3 +16,5 @@ class Router:
     """If `url` is only forwarded during this command, the URL to use afterwards."""
     opened_by: str = ""
     """The command that provides `lasting_url`."""
+    counts_metadata: bool = False
+    """Whether metadata requests count in a model's error rate, so that clients must send few."""

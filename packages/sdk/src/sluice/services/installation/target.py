@@ -68,6 +68,11 @@ class Target:
         return bool(self.kubeconfig or self.context or self.namespace or self.session)
 
     @property
+    def is_explicit(self) -> bool:
+        """Whether the user selected the installation, instead of leaving the default."""
+        return self.is_cluster or self.is_home_given
+
+    @property
     def traits(self) -> Traits:
         """The facts that decide which options, rules and texts apply to the installation."""
         return CLUSTER if self.is_cluster else LOCAL

@@ -20,7 +20,7 @@ class Traits:
     reads_local_files: bool
     """It uses this machine's files: the state directory, a workspace and package folders."""
     runs_pods: bool
-    """It runs containers on Kubernetes, so it has images, Jobs, Kubeflow and Prometheus."""
+    """It runs containers on Kubernetes, with Kubeflow and Prometheus, and the doctor checks it."""
     needs_start: bool
     """A user starts and stops it, with `sluice up` and `sluice down`."""
 

@@ -82,7 +82,7 @@ class IncidentList:
 def search_incidents(access: Access, namespace: str, deployment: str, state: str) -> IncidentList:
     """Return the incidents that a user can see. `state` is `open` or `closed`; "" matches all."""
     rows, problems, command = [], list[str](), ""
-    if access.is_cluster:
+    if access.traits.has_namespaces:
         problems += [
             access.find_denial(LIST_INCIDENTS, one)
             for one in access.list_denied(INCIDENT, namespace)

@@ -2,7 +2,6 @@
 
 import math
 import shlex
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -19,11 +18,9 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.api.server import BASE_PATH
 from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
-from sluice_operator.laptop.home import Home
 
-from sluice.services.installation.cluster_services import connect
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
-from sluice.services.installation.local.control import find_endpoint
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
 from sluice.services.own_server.draft import draft_model
@@ -112,7 +109,7 @@ def format_manifest(
             hint=Text("omit {--batch}, or import the model with {sluice package --from}"),
             code="ConflictingArguments",
         )
-    with connect(target) if target.is_cluster else nullcontext() as services:
+    with choose_installation(target).open_services() as services:
         namespace, needs_token = inspect_cluster(services)
     if server.log_only:
         spec = draft_log_spec(server, labels, has_labels=has_labels)
@@ -151,7 +148,7 @@ def format_manifest(
     )
     parse_documents([parse_value(text)])
     report_draft(target, name, gate, labels)
-    if target.is_cluster or server.image:
+    if target.traits.runs_pods or server.image:
         _report_allowlist(model)
     return text
 
@@ -170,16 +167,13 @@ def write_manifest(
     text = format_manifest(target, name, server, file=file, **policy)
     with file.open("x", encoding="utf-8") as created:
         created.write(text)
-    if server.image and not target.is_cluster:  # local mode runs no images
+    if server.image and not target.traits.runs_pods:
         target = replace(target, namespace="NAMESPACE")
     steps = format_next_steps(target, name, file, needs_token="access" in parse_value(text)["spec"])
     if server.log_only:
         call = f'log("{name}", version="{server.version or 1}", request_id=ID, prediction=VALUE)'
         return steps + f"\nthen call {call} on a sluice_client.PredictionLogger"
-    gateway = "GATEWAY"
-    if not target.is_cluster:
-        endpoint = find_endpoint(Home(root=target.home))
-        gateway = endpoint.url if endpoint else "http://127.0.0.1:9000"
+    gateway = choose_installation(target).format_gateway()
     return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
 
 

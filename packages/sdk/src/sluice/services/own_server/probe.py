@@ -17,7 +17,7 @@ from sluice_base.text import Option, Text
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ExternalError
 
-from sluice.services.installation.home import open_home
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
 
@@ -50,10 +50,10 @@ def read_body(given: Any, flag: str) -> Any:
 
 def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str]:
     """Return the keys of a local Secret, or else the environment variables with their names."""
-    folder = target.home / "secrets" / name
-    if target.is_cluster or not folder.is_dir():
+    folder = choose_installation(target).locate_file(f"secrets/{name}")
+    if folder is None or not folder.is_dir():
         keys = {key: os.environ[key] for key in (_TOKEN, _HEADERS) if os.environ.get(key)}
-        if not (keys or target.is_cluster):
+        if folder and not keys:
             raise SpecError(
                 f"{folder} does not exist",
                 hint=f"set {_TOKEN} or {_HEADERS} to create it",
@@ -77,11 +77,11 @@ def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str
 
 def save_secret(target: Target, name: str, keys: Mapping[str, str]) -> None:
     """Create a local Secret unless it exists. For a cluster, report what it must contain."""
-    folder = target.home / "secrets" / name
-    if target.is_cluster:
+    folder = choose_installation(target).locate_file(f"secrets/{name}")
+    if folder is None:
         inform(f"the Secret {name} needs {_HOSTS}={keys[_HOSTS]}, and {_TOKEN} or {_HEADERS}")
     elif not folder.is_dir():
-        open_home(target.home).create()
+        choose_installation(target).create()
         folder.mkdir(mode=0o700, parents=True)
         for key, value in keys.items():
             (folder / key).touch(mode=0o600)

@@ -33,7 +33,7 @@ from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
 from sluice_package.segments import Segments
 
-from sluice.services.installation.home import open_home
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, warn
@@ -195,10 +195,11 @@ def _adapt(column: Column, sent: Any) -> Column:
 def store_sample(package: ModelPackage, name: str, root: str, target: Target) -> str:
     """Copy the package below `root` or to the installation's store, and return its URI."""
     key = f"{name}-{package.digest.partition(':')[2][:16]}"
-    if not (target.is_cluster or "://" in root):
+    installation = choose_installation(target)
+    if (samples := installation.locate_file("samples")) and "://" not in root:
         if not root:
-            open_home(target.home).create()
-        folder = Path(root or target.home / "samples", key).expanduser().resolve()
+            installation.create()
+        folder = Path(root or samples, key).expanduser().resolve()
         shutil.copytree(package.folder, folder, dirs_exist_ok=True)
         return folder.as_uri()
     if root:

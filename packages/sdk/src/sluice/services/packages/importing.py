@@ -10,8 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from pydantic import ValidationError
-from sluice_base.environment import STORE_LOCK
-from sluice_base.text import USE_CLUSTER, Option, Text
+from sluice_base.text import Option, Text
 from sluice_components.errors import ComponentError, ModelServerError
 from sluice_components.evaluation_report import Comparison, format_value
 from sluice_components.imported.champion import compare_on_sample, list_warnings, skip_comparison
@@ -37,10 +36,8 @@ from sluice_package.trial import try_package
 
 from sluice.services.audit_log.events import find_actor, submit_event
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
-from sluice.services.messages.notices import warn
 from sluice.services.messages.usage import UsageError, check_usage
 from sluice.services.policy.deployment_file import advise_on_file
 from sluice.services.project import parse_source, require_name
@@ -97,7 +94,7 @@ class ImportSettings:
                 Text("{--alias} and {--register-in} require {--register NAME}"): not self.name
                 and (self.register_in or self.alias != Registration().alias),
                 Text("a cluster requires {--register NAME}, or a model in its registry"): (
-                    self.place.is_cluster
+                    not self.place.traits.reads_local_files
                     and not (self.name or self.model.startswith(("models:", "runs:")))
                 ),
             }
@@ -192,15 +189,16 @@ def _compare(made: Imported, package: ModelPackage, options: ImportSettings) -> 
 @contextmanager
 def _open_source(options: ImportSettings) -> Iterator[str]:
     """Yield the registry to load the model from. A problem with the cluster is reported first."""
-    named = options.registry or find_default_uri()
-    if options.place.is_cluster and not named:
+    installation = choose_installation(options.place)
+    own = installation.locate_registry(options.workspace)
+    if not (uri := options.registry or find_default_uri() or own):
         with open_registry(options.place, options.workspace) as registry:
             yield registry.uri
         return
-    if options.place.is_cluster and options.name:
-        with _open_destination(options):
+    if options.name and not own:
+        with installation.open_destination(options.workspace, options.register_in):
             pass  # the cluster's credentials must not be set while another registry is read
-    yield named or tracking_uri(options.workspace)
+    yield uri
 
 
 def _import(
@@ -276,8 +274,8 @@ def _check_server(made: Imported, package: ModelPackage) -> Iterator[str]:
 
 
 def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersion:
-    actor = find_actor(options.place)
-    with _open_destination(options) as (uri, artifacts):
+    actor, installation = find_actor(options.place), choose_installation(options.place)
+    with installation.open_destination(options.workspace, options.register_in) as (uri, artifacts):
         place = RegistryLocation(
             tracking_uri=uri,
             name=options.name,
@@ -286,37 +284,9 @@ def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersi
             trainer=actor,
         )
         version = register(package.folder, place)
-    if options.place.is_cluster:
+    if not options.place.traits.reads_local_files:  # local mode reads the workspace's events
         submit_event(options.place, build_registration_event(package, version, actor))
     return version
-
-
-@contextmanager
-def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
-    """Yield the registry to register in, and the artifact location unless the server chooses it."""
-    if options.place.is_cluster:
-        from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
-
-        with STORE_LOCK, connect(options.place) as installation:
-            uri = installation.open_registry()
-            installation.open_store()
-            yield uri, ""
-    elif options.register_in:
-        yield options.register_in, ""
-    else:
-        if (
-            options.workspace == DEFAULT_WORKSPACE
-            and not (DEFAULT_WORKSPACE / "mlflow.db").exists()
-        ):
-            warn(
-                Text(
-                    "creating a local model registry in {}; to register in a cluster instead, {}",
-                    options.workspace,
-                    USE_CLUSTER,
-                )
-            )
-        artifacts = choose_installation(options.place).prepare_registry(options.workspace)
-        yield tracking_uri(options.workspace), artifacts
 
 
 def _to_dict(
@@ -370,7 +340,7 @@ def _format_next_step(
             "to serve it, run this again with `--register NAME`; to try it, run `{}`", predict
         )
     name, file = version.name, Path(f"{version.name}.yaml")
-    is_usual = options.workspace == DEFAULT_WORKSPACE or options.place.is_cluster
+    is_usual = options.workspace == DEFAULT_WORKSPACE or not options.place.traits.reads_local_files
     where = [] if is_usual else ["-w", str(options.workspace)]
     advice: str = Text(
         "to serve it, run {}", format_hint(options.place, "rollout", "init", name, *where)

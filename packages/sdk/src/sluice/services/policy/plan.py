@@ -30,7 +30,6 @@ from sluice_core.api.v1alpha1 import (
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
 from sluice_operator.judge.pairs.measures import MEASURES
-from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
 from sluice_operator.rollout.gate_defaults import fill_gate, fill_gate_defaults
 from sluice_operator.rollout.gates import find_objectives
@@ -45,7 +44,6 @@ from sluice.services.messages.notices import warn_about_cluster
 from sluice.services.policy.plan_forecast import (
     LabelForecast,
     LabelTraffic,
-    find_cluster_retention,
     format_assumptions,
     format_estimate,
 )
@@ -86,7 +84,8 @@ def build_plans(
     Raises:
         SpecError: There is no ModelDeployment, or a template is missing.
     """
-    place = choose_installation(target).open_objects()
+    installation = choose_installation(target)
+    place = installation.open_objects()
     if not found.deployments:
         raise SpecError(
             f"{source}: the file has no ModelDeployment to plan",
@@ -102,9 +101,12 @@ def build_plans(
             model = describe_server(server)
         else:
             model = read_model(spec.model.uri, target, workspace, Path(source).parent)
-        kept = place.read_retention() if isinstance(place, Home) else find_cluster_retention(spec)
+        kept = installation.assume_retention(spec)
         forecast = partial(
-            LabelForecast, traffic=traffic, retention=kept, is_cluster=target.is_cluster
+            LabelForecast,
+            traffic=traffic,
+            retention=kept,
+            retention_advice=installation.retention_advice,
         )
         plan = _build_plan(wanted, spec, target, model, forecast)
         applied = open_rollouts(target).find(plan["name"]) if plan["name"] in existing else {}

@@ -61,16 +61,6 @@ class LabelTraffic:
             )
 
 
-def find_cluster_retention(spec: Spec) -> timedelta:
-    """Return how long a cluster's ledger keeps predictions, unless its period is set."""
-    from sluice_ledger import retention  # noqa: PLC0415 - slow to import
-
-    needed = (
-        retention.compute_needed_days(one.labels.maturity) for one in spec.gates if one.labels
-    )
-    return timedelta(days=max((retention.DEFAULT_DAYS, *needed)))
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabelForecast:
     """The forecast for one gate. The gate and the spec must have their defaults."""
@@ -80,7 +70,8 @@ class LabelForecast:
     figures: HoldoutFigures
     traffic: LabelTraffic
     retention: timedelta | None
-    is_cluster: bool
+    retention_advice: str
+    """See `Installation.retention_advice`."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields that the forecast adds to a gate's plan."""
@@ -137,12 +128,7 @@ class LabelForecast:
         if self.retention is None or self._wait <= self.retention.total_seconds():
             return
         days, kept = int(self._wait // _DAY) + 1, format_seconds(self.retention.total_seconds())
-        remedy = (
-            " by default. Declare labels.maturity on the gate, or set the chart value"
-            f" ledger.settings.retentionDays to at least {days}."
-            if self.is_cluster
-            else f". Raise its retention period to at least {days} days."
-        )
+        remedy = self.retention_advice.format(days=days)
         yield (
             f"A verdict of {self.gate.name} is out of reach: labels take"
             f" {format_seconds(self._wait)}, but the ledger deletes predictions after"

@@ -45,7 +45,7 @@ def read_model(uri: str, target: Target, workspace: Path, folder: Path) -> Plann
         if uri.startswith("models:/"):
             return _read_registered(uri, target, workspace)
         parts = urlsplit(uri)
-        if target.is_cluster or parts.scheme not in {"", "file"}:
+        if not target.traits.reads_local_files or parts.scheme not in {"", "file"}:
             return PlannedModel(problem="it is neither registered nor in a local folder")
         from sluice_package.package import ModelPackage  # noqa: PLC0415 - slow to import
 

@@ -25,7 +25,7 @@ def require_clearance(place: Target, deployment: Object) -> Object:
         UnapprovedModelError: The stable model is no longer approved.
     """
     now = datetime.now(UTC)
-    if not place.is_cluster and deployment.get("status"):
+    if place.traits.needs_start and deployment.get("status"):
         deployment = _assess_again(open_rollouts(place).cluster, deployment, now)
     if warning := check_clearance(deployment, now):
         warn(warning)

@@ -15,7 +15,6 @@ from sluice_core.governance.settings import read_serving_spec
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_url import require_ledger_file
-from sluice.services.installation.model_registry import tracking_uri
 from sluice.services.installation.registry import find_user_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import show_steps
@@ -95,7 +94,7 @@ def open_locations(
 ) -> Iterator[Locations]:
     """Yield the registry, ledger and base folder of a job, with a cluster's where they apply."""
     named = Locations(base=base, tracking_uri=_find_registry(options), ledger=ledger)
-    if not options.place.is_cluster:
+    if options.place.traits.reads_local_files:
         yield named
         return
     from sluice.services.predict.cluster import complete_locations  # noqa: PLC0415 - slow to import
@@ -106,11 +105,13 @@ def open_locations(
 
 def _find_registry(options: ModelSettings) -> str:
     """Return the registry URI. A cluster deployment does not default to the local workspace."""
-    named = find_user_registry()
-    if options.registry or options.place.is_cluster:
-        return options.registry or named
-    has_own = (options.workspace / "mlflow.db").exists()
-    return tracking_uri(options.workspace) if has_own or not named else named
+    if options.registry:
+        return options.registry
+    installation = choose_installation(options.place)
+    own = installation.locate_registry(options.workspace)
+    return (
+        own if own and installation.has_registry(options.workspace) else find_user_registry() or own
+    )
 
 
 def _find_ledger(named: str, place: Target) -> str:

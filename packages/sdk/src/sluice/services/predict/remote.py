@@ -1,7 +1,7 @@
 """Runs a batch in a cluster, as a Pod, a Kubeflow run or a schedule, or compiles it."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from sluice_pipelines.settings import FILE
 from sluice_pipelines.train import ClusterTarget
 
 from sluice.services.defaults import PROJECT_FILE
-from sluice.services.installation.cluster.presence import connect_if_installed
+from sluice.services.installation import choice
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import show_steps
 from sluice.services.predict.outcome import BatchOutcome
@@ -96,13 +96,9 @@ class RemoteBatch:
     @contextmanager
     def _open_options(self, *, kubeflow: bool) -> Iterator[PipelineOptions]:
         options = self._build_options()
-        with (
-            connect_if_installed(self.target)
-            if self.target.is_cluster
-            else nullcontext() as installation
-        ):
-            if installation is not None and installation.addresses:
-                options = add_installed_settings(options, installation, kubeflow=kubeflow)
+        with choice.choose_installation(self.target).open_services(required=False) as services:
+            if services is not None and services.addresses:
+                options = add_installed_settings(options, services, kubeflow=kubeflow)
             yield options
 
     def _build_job(self, cluster: ClusterTarget) -> BatchJob:

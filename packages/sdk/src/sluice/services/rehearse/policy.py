@@ -49,7 +49,7 @@ def _find_applied(name: str, target: Target) -> ModelDeployment:
 
 
 def _resolve_spec(target: Target, spec: Spec, templates: Templates) -> Spec:
-    if target.is_cluster or target.is_home_given:
+    if target.is_explicit:
         from sluice.services.installation.choice import choose_installation  # noqa: PLC0415 - slow to import
 
         return choose_installation(target).open_objects().in_force(spec, templates)

@@ -144,7 +144,7 @@ class RehearseOptions:
                 )
 
     def _measure(self, deployment: ModelDeployment) -> BaselineTraffic | None:
-        if self.target.is_cluster and (self.prometheus or "rate" not in self.typed):
+        if self.target.traits.runs_pods and (self.prometheus or "rate" not in self.typed):
             # slow to import
             from sluice.services.rehearse.cluster_baseline import measure_in_cluster  # noqa: PLC0415
 

@@ -225,8 +225,8 @@ def format_inputs(row: ReviewRow) -> dict[str, str]:
 
 
 def warn_if_not_deployed(target: Target, name: str) -> None:
-    """Warn if a cluster has no such deployment. Its rows in the ledger may outlive it."""
-    if not target.is_cluster:
+    """Warn if the namespace has no such deployment. Its rows in the ledger may outlive it."""
+    if not target.traits.has_namespaces:
         return
     from sluice.services.rollouts.status import open_rollouts  # noqa: PLC0415 - slow to import
 

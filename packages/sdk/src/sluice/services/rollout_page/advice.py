@@ -38,7 +38,7 @@ class Advice:
 
     def format_command(self, target: Target) -> str:
         """Return the command line. `doctor` checks only clusters, so local mode shows its log."""
-        if self.words == _DIAGNOSE.words and not target.is_cluster:
+        if self.words == _DIAGNOSE.words and not target.traits.runs_pods:
             return choose_installation(target).format_monitor_check()
         return target.format_command(*self.words)
 

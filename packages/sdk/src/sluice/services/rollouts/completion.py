@@ -24,7 +24,7 @@ def _list_names(target: Target, kind: Kind) -> list[str]:
     from sluice_operator.kube.folder import FolderApiServer  # noqa: PLC0415 - only names need it
 
     objects = target.home / "objects"
-    if target.is_cluster or not objects.is_dir():  # the first release had no such folder
+    if not (target.traits.reads_local_files and objects.is_dir()):  # the first release had none
         from sluice.services.rollouts.status import open_rollouts  # noqa: PLC0415 - slow to import
 
         rollouts = open_rollouts(target)

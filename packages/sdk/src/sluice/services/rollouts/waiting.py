@@ -392,7 +392,7 @@ class _Reporter:
         """Return advice for the current state, and whether it is time to warn about it."""
         if view is None:
             doctor = Text("If this persists, run {}", format_hint(self._target, "doctor"))
-            return doctor if self._target.is_cluster else "", age >= SLOW_SECONDS
+            return doctor if self._target.traits.runs_pods else "", age >= SLOW_SECONDS
         code = body["status"].get("code")
         if code in _WAITS_FOR_PEOPLE:
             approvals = format_hint(self._target, "approvals", self._name)

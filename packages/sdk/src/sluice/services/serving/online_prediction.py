@@ -102,8 +102,8 @@ def predict_rows(
         ) as model,
     ):
         try:
-            inputs = known or _read_inputs(model, 0 if target.is_cluster else options.timeout)
-            if target.is_cluster and not known:
+            inputs = known or _read_inputs(model, 0 if router.counts_metadata else options.timeout)
+            if router.counts_metadata and not known:
                 _recent_inputs[target, name] = (time.monotonic() + METADATA_SECONDS, inputs)
             records = _build_records(frame, inputs, options.missing)
         except AccessError as error:

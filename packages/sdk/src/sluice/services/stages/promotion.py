@@ -36,8 +36,6 @@ from sluice.services.approvals.attestations import (
 )
 from sluice.services.audit_log.events import submit_event
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.cluster.objects import ClusterObjects
-from sluice.services.installation.local import control as local
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
@@ -124,8 +122,8 @@ def promote_model(request: PromotionRequest) -> Promotion:
         SpecError: There is no statement, or no spec for the next stage.
     """
     name, site = request.name, request.destination
-    if site and not site.target.is_cluster:
-        _check_local_destination(site)
+    if site:
+        _check_site(site)
     source = open_rollouts(request.source.target)
     body = source.find(name)
     stable = choose_stable(body)
@@ -169,9 +167,10 @@ def promote_model(request: PromotionRequest) -> Promotion:
     )
 
 
-def _check_local_destination(site: Site) -> None:
+def _check_site(site: Site) -> None:
     """Refuse a mistyped path, because a new state directory has no policy that checks anything."""
-    if not site.target.home.is_dir():
+    installation = choose_installation(site.target)
+    if not installation.exists():
         raise SpecError(
             f"{site.target.home}: the destination's state directory does not exist",
             hint=Text(
@@ -180,7 +179,7 @@ def _check_local_destination(site: Site) -> None:
             ),
             code="DestinationNotFound",
         )
-    local.check_workspace(site.target.home, site.workspace)
+    installation.check_workspace(site.workspace)
 
 
 def _warn_if_lapsed(name: str, source: Object) -> None:
@@ -321,22 +320,15 @@ def _write_file(file: Path, document: Object, evidence: list[AttestationSpec]) -
 
 def _apply(request: PromotionRequest, target: Target, rollouts: Rollouts, document: Object) -> None:
     """Apply the document. Without --file, only the model of an existing deployment changes."""
-    model = document["spec"]["model"]
+    installation = choose_installation(target)
 
     def write() -> None:
         found = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, request.name)
-        wanted = document
         if found and not request.manifest:
-            spec = {**found["spec"], "model": model}
-            if target.is_cluster:
-                update = {"metadata": found["metadata"], "spec": spec}
-                ClusterObjects(target).api.replace(MODEL_DEPLOYMENT, update)
-                return
-            kept = found["metadata"].keys() & {"name", "labels", "annotations"}
-            metadata = {key: found["metadata"][key] for key in kept}
-            wanted = {**document, "metadata": metadata, "spec": spec}
+            installation.replace_model(found, document["spec"]["model"])
+            return
         base = request.manifest.parent if request.manifest else Path.cwd()
-        choose_installation(target).apply(parse_documents([wanted]), source="--file", base=base)
+        installation.apply(parse_documents([document]), source="--file", base=base)
 
     for _ in range(_ATTEMPTS - 1):
         with suppress(ConflictError):  # the operator also writes to the object

@@ -19,6 +19,7 @@ from sluice_kube.resources import JOB, POD, name_of
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 
+from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.sources import (
     LocalSources,
     find_local_sources,
@@ -53,18 +54,15 @@ def train_in_installation(options: PipelineOptions, mode: RemoteMode) -> Plain:
 @contextmanager
 def resolve_options(options: PipelineOptions, *, kubeflow: bool) -> Iterator[PipelineOptions]:
     """Yield the options, completed from the installation if they name one."""
-    if not options.target.is_cluster:
-        yield options
-        return
-    with connect(options.target) as installation:
-        yield add_installed_settings(options, installation, kubeflow=kubeflow)
+    with choose_installation(options.target).open_services() as services:
+        yield add_installed_settings(options, services, kubeflow=kubeflow) if services else options
 
 
 def upload_project(options: PipelineOptions) -> list[str]:
     """Upload a project's local sources to the object store, and return their URIs."""
-    if not options.target.is_cluster:
-        return upload_sources(options)
-    with connect(options.target) as installation:
+    with choose_installation(options.target).open_services() as installation:
+        if installation is None:
+            return upload_sources(options)
         options = add_installed_settings(options, installation)
         if options.load_cluster().settings.base:
             installation.open_store()

@@ -2,13 +2,12 @@
 
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 
 from sluice_base.text import Text
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.gate_templates import Template
-from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_core.api.validation.governance import GovernanceObject
 from sluice_core.errors import SpecError
@@ -29,18 +28,6 @@ from sluice.services.installation.target import Target, name_namespace
 
 _Document = ModelDeployment | Template | GovernanceObject
 _KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
-
-
-def apply_file(
-    file: Path,
-    target: Target,
-    on_applied: Callable[[str], None],
-    prepare: Callable[[Documents], Documents],
-) -> tuple[Target, list[str]]:
-    """Apply the objects in a file. Return the target with their namespace, and the deployments."""
-    wanted = prepare(load_documents(file))
-    target = apply_documents(wanted, str(file), target, on_applied)
-    return target, [one.metadata.name for one in wanted.deployments]
 
 
 def apply_documents(

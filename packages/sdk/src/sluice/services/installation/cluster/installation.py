@@ -10,9 +10,10 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from sluice_base.environment import PROXY_BYPASS
+from sluice_base.environment import PROXY_BYPASS, STORE_LOCK
 from sluice_base.text import Text
 from sluice_core.api.load import Documents
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Action, ActionVerb
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError
@@ -23,8 +24,11 @@ from typing_extensions import override
 
 from sluice.services.installation.cluster.apply import apply_documents, delete_object
 from sluice.services.installation.cluster.objects import ClusterObjects
-from sluice.services.installation.cluster.presence import warn_if_not_installed
-from sluice.services.installation.cluster_services import connect, log_in
+from sluice.services.installation.cluster.presence import (
+    connect_if_installed,
+    warn_if_not_installed,
+)
+from sluice.services.installation.cluster_services import ClusterServices, connect, log_in
 from sluice.services.installation.interface import Installation, NextStep, Objects
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
@@ -45,6 +49,10 @@ class ClusterInstallation(Installation):
 
     refresh_seconds, poll_seconds, monitor_seconds = 2.0, 2.0, 10.0
     retraining_example = "cronJob: NAME"
+    retention_advice = (
+        " by default. Declare labels.maturity on the gate, or set the chart value"
+        " ledger.settings.retentionDays to at least {days}."
+    )
 
     @override
     def exists(self) -> bool:
@@ -106,6 +114,11 @@ class ClusterInstallation(Installation):
         objects.api.replace(MODEL_DEPLOYMENT, {"metadata": body["metadata"], "spec": body["spec"]})
 
     @override
+    def replace_model(self, body: Object, model: Object) -> None:
+        update = {"metadata": body["metadata"], "spec": body["spec"] | {"model": model}}
+        ClusterObjects(self._target).api.replace(MODEL_DEPLOYMENT, update)
+
+    @override
     def delete(self, name: str) -> str:
         return delete_object(name, self._target)
 
@@ -163,6 +176,12 @@ class ClusterInstallation(Installation):
         return ClusterAccess(self._target)
 
     @override
+    def open_services(
+        self, *, required: bool = True
+    ) -> AbstractContextManager[ClusterServices | None]:
+        return connect(self._target) if required else connect_if_installed(self._target)
+
+    @override
     def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
         from sluice.services.installation.cluster.ledger import open_cluster_ledger
 
@@ -174,6 +193,26 @@ class ClusterInstallation(Installation):
 
         with self.open_ledger("operator") as ledger:
             return ledger.read_retention_limit() if isinstance(ledger, HttpLedger) else None
+
+    @override
+    def assume_retention(self, spec: Spec) -> timedelta:
+        from sluice_ledger.retention import DEFAULT_DAYS, compute_needed_days
+
+        needed = (compute_needed_days(one.labels.maturity) for one in spec.gates if one.labels)
+        return timedelta(days=max((DEFAULT_DAYS, *needed)))
+
+    @override
+    @contextmanager
+    def locate_prediction_log(self) -> Iterator[tuple[str, str]]:
+        from httpx import URL
+
+        if given := os.environ.get("SLUICE_LEDGER_URL"):
+            namespace = URL(given).params.get("namespace") or self._target.namespace
+            yield str(URL(given).copy_set_param("namespace", namespace)), ""
+            return
+        with connect(self._target) as services:
+            url = URL(services.open_ledger("")).copy_set_param("namespace", services.namespace)
+            yield str(url), services.find_ledger_token("log")
 
     @override
     def locate_pending_events(self, role: str) -> tuple[Path, str]:
@@ -211,6 +250,18 @@ class ClusterInstallation(Installation):
         return self.open_registry(workspace, "", store=True)
 
     @override
+    @contextmanager
+    def open_destination(self, workspace: Path, named: str) -> Iterator[tuple[str, str]]:
+        with STORE_LOCK, connect(self._target) as services:
+            uri = services.open_registry()
+            services.open_store()
+            yield uri, ""
+
+    @override
+    def locate_registry(self, workspace: Path) -> str:
+        return ""
+
+    @override
     def prepare_registry(self, workspace: Path) -> str:
         return ""
 
@@ -242,6 +293,10 @@ class ClusterInstallation(Installation):
     @override
     def advise_on_controller(self) -> str:
         return Text("run {} to find out why", format_hint(self._target, "doctor"))
+
+    @override
+    def format_gateway(self) -> str:
+        return "GATEWAY"
 
     @override
     def format_monitor_check(self) -> str:

@@ -1,6 +1,6 @@
 """Applies and deletes the objects of a state directory."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -8,7 +8,7 @@ from pathlib import Path
 from sluice_base.errors import CodedError
 from sluice_core.api.access import Access
 from sluice_core.api.governance import GovernancePolicy
-from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
@@ -30,15 +30,6 @@ from sluice.services.installation.home import open_home
 from sluice.services.installation.local.control import is_exposed
 from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
 from sluice.services.messages.notices import warn, warn_about_cluster
-
-
-def apply_file(
-    file: Path, folder: Path, prepare: Callable[[Documents], Documents] = lambda wanted: wanted
-) -> list[str]:
-    """Apply the objects in a file, and return their names as `KIND/NAME`."""
-    wanted = prepare(load_documents(file))
-    is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
-    return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
 
 
 def apply_documents(wanted: Documents, folder: Path, base: Path) -> list[str]:

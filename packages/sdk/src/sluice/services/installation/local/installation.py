@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from sluice_base.masking import hide_passwords
-from sluice_base.text import Text
-from sluice_core.api.load import Documents
+from sluice_base.text import USE_CLUSTER, Text
+from sluice_core.api.load import Documents, parse_documents
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Action, ActionVerb
 from sluice_core.user import find_user
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
@@ -48,6 +49,7 @@ class LocalInstallation(Installation):
 
     refresh_seconds, poll_seconds, monitor_seconds = 0.5, 0.1, 1.0
     retraining_example = "project: sluice.yaml"
+    retention_advice = ". Raise its retention period to at least {days} days."
 
     @override
     def exists(self) -> bool:
@@ -102,6 +104,15 @@ class LocalInstallation(Installation):
     @override
     def replace_spec(self, wanted: Documents, body: Object) -> None:
         apply_documents(wanted, self._target.home, Path.cwd())
+
+    @override
+    def replace_model(self, body: Object, model: Object) -> None:
+        kept = body["metadata"].keys() & {"name", "labels", "annotations"}
+        wanted = {key: body[key] for key in ("apiVersion", "kind")}
+        wanted["metadata"] = {key: body["metadata"][key] for key in kept}
+        self.replace_spec(
+            parse_documents([wanted | {"spec": body["spec"] | {"model": model}}]), body
+        )
 
     @override
     def delete(self, name: str) -> str:
@@ -159,6 +170,10 @@ class LocalInstallation(Installation):
         return LocalAccess(self._target)
 
     @override
+    def open_services(self, *, required: bool = True) -> AbstractContextManager[None]:
+        return nullcontext()
+
+    @override
     def open_ledger(self, role: str, *, may_create: bool = False) -> AbstractContextManager[Ledger]:
         from sluice.services.installation.local.ledger import open_local_ledger
 
@@ -167,6 +182,18 @@ class LocalInstallation(Installation):
     @override
     def read_retention(self) -> timedelta | None:
         return Home(root=self._target.home).read_retention()
+
+    @override
+    def assume_retention(self, spec: Spec) -> timedelta | None:
+        return self.read_retention()
+
+    @override
+    @contextmanager
+    def locate_prediction_log(self) -> Iterator[tuple[str, str]]:
+        from sluice.services.installation.local.router import find_router
+        from sluice.services.server.labels import TOKEN_FILE
+
+        yield find_router(self._target.home), (self._target.home / TOKEN_FILE).read_text()
 
     @override
     def locate_pending_events(self, role: str) -> tuple[Path, str]:
@@ -186,13 +213,12 @@ class LocalInstallation(Installation):
     def open_registry(
         self, workspace: Path, named: str | None, *, store: bool
     ) -> Iterator[Registry]:
-        from sluice.services.installation.model_registry import tracking_uri
         from sluice.services.installation.registry import Registry, find_user_registry
 
         has_own = named is None or self.has_registry(workspace)
         uri = named or ("" if has_own else find_user_registry())
         yield Registry(
-            uri=uri or tracking_uri(workspace),
+            uri=uri or self.locate_registry(workspace),
             place=hide_passwords(uri) or str(workspace),
             target=self._target,
             workspace=None if uri else workspace,
@@ -201,6 +227,24 @@ class LocalInstallation(Installation):
     @override
     def open_served_registry(self, workspace: Path) -> AbstractContextManager[Registry]:
         return self.open_registry(workspace, None, store=True)
+
+    @override
+    @contextmanager
+    def open_destination(self, workspace: Path, named: str) -> Iterator[tuple[str, str]]:
+        if named:
+            yield named, ""
+            return
+        if workspace == DEFAULT_WORKSPACE and not self.has_registry(workspace):
+            text = "creating a local model registry in {}; to register in a cluster instead, {}"
+            warn(Text(text, workspace, USE_CLUSTER))
+        artifacts = self.prepare_registry(workspace)
+        yield self.locate_registry(workspace), artifacts
+
+    @override
+    def locate_registry(self, workspace: Path) -> str:
+        from sluice.services.installation.model_registry import tracking_uri
+
+        return tracking_uri(workspace)
 
     @override
     def prepare_registry(self, workspace: Path) -> str:
@@ -234,6 +278,11 @@ class LocalInstallation(Installation):
     @override
     def advise_on_controller(self) -> str:
         return Text("run {sluice up}")
+
+    @override
+    def format_gateway(self) -> str:
+        endpoint = control.find_endpoint(Home(root=self._target.home))
+        return endpoint.url if endpoint else "http://127.0.0.1:9000"
 
     @override
     def format_monitor_check(self) -> str:
