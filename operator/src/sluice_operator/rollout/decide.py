@@ -26,7 +26,7 @@ from sluice_operator.rollout.rules.compatibility import (
 )
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
 from sluice_operator.rollout.rules.interruption import wait_out_shared_outage
-from sluice_operator.rollout.rules.log_only import follow_declared_baseline, word_as_recommendation
+from sluice_operator.rollout.rules.log_only import clear_peak_weights, follow_declared_baseline
 from sluice_operator.rollout.rules.preview import (
     end_stale_preview,
     roll_back_if_tester_rejects,
@@ -116,7 +116,8 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)
     result = replace(result, events=(*updated.events, *result.events))
-    result = word_as_recommendation(status, result) if spec.is_external else result
+    if spec.is_external:
+        result = replace(result, status=clear_peak_weights(result.status))
     after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
     return Decision(
         status=_set_epoch(status, set_standby(spec, status, after, seen.barred)),

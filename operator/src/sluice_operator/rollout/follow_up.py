@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.phase import Phase
-from sluice_core.types import Event, GateQuery, Observation, Verdict, Window
+from sluice_core.types import Event, GateQuery, Observation, Revision, Verdict, Window
 
 from sluice_operator.judge.pair_evidence import Concern, LabelProblem
 from sluice_operator.judge.update import problem_of, update
@@ -127,31 +127,48 @@ def update_follow_up(
     if seen.now > status.follow_up.until:
         return status if status.follow_up.overturned else replace(status, follow_up=None), ()
     if not (status.follow_up.overturned or _has_gates(spec, status)):
-        text = (
-            f"Late labels no longer count for the promotion of {status.stable.name}, because its"
-            " gates were removed from the spec, or their saved evidence was lost"
-        )
-        ended = Event(
-            at=seen.now, reason=UNFOLLOWED, message=Message(UNFOLLOWED, text), warning=True
-        )
+        message = _format_unfollowed(status.stable)
+        ended = Event(at=seen.now, reason=UNFOLLOWED, message=message, warning=True)
         return replace(status, follow_up=None), (ended,)
-    name, before = status.stable.name, _add_windows(status.follow_up, seen)
+    stable, before = status.stable, _add_windows(status.follow_up, seen)
     status = replace(status, follow_up=before)
     concerns, found = find_contradictions(spec, status)
     is_harm = Concern.HARM in concerns.values()
     is_unchanged = bool(concerns) == bool(before.overturned) and not is_harm
     if before.harm_proven or is_unchanged or not (concerns or _is_current(status, seen)):
         return status, ()
-    message, finding = Message(RESTORED, f"The labels support the promotion of {name} again"), ""
-    if concerns:
-        finding = (
-            f"Labels that arrived after the promotion of {name} contradict it. To return to"
-            f" {before.baseline}, run `sluice rollout undo {status.deployment}`. The {found}"
-        )
-        message = Message(OVERTURNED, finding, detail=found)
+    message = _format_overturned(status, found) if concerns else _format_restored(stable)
     event = Event(at=seen.now, reason=message.code, message=message, warning=bool(concerns))
-    after = replace(before, overturned=finding, harm_proven=is_harm)
+    after = replace(before, overturned=str(message) if concerns else "", harm_proven=is_harm)
     return replace(status, follow_up=after), (event,)
+
+
+def _format_unfollowed(stable: Revision) -> Message:
+    if stable.is_external:
+        return Message(UNFOLLOWED, "Late labels no longer count, because their gates were removed")
+    text = (
+        f"Late labels no longer count for the promotion of {stable.name}, because its gates were"
+        " removed from the spec, or their saved evidence was lost"
+    )
+    return Message(UNFOLLOWED, text)
+
+
+def _format_restored(stable: Revision) -> Message:
+    subject = "recommendation" if stable.is_external else f"promotion of {stable.name}"
+    return Message(RESTORED, f"The labels support the {subject} again")
+
+
+def _format_overturned(status: Status, found: str) -> Message:
+    assert status.stable is not None
+    assert status.follow_up is not None
+    if status.is_external:
+        text = f"Late labels contradict the recommendation. The {found}"
+        return Message(OVERTURNED, text, detail=found)
+    lead = f"Labels that arrived after the promotion of {status.stable.name} contradict it."
+    undo = (
+        f"To return to {status.follow_up.baseline}, run `sluice rollout undo {status.deployment}`."
+    )
+    return Message(OVERTURNED, f"{lead} {undo} The {found}", detail=found)
 
 
 def _has_gates(spec: Spec, status: Status) -> bool:

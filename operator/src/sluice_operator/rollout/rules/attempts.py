@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec, StrategyType
+from sluice_core.model_name import format_model
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Observation, Revision
 
@@ -45,8 +46,19 @@ def _format_reverted(wanted: Revision) -> Message:
     return Message("Reverted", f"The spec was reverted to {wanted.name}", revision=wanted.name)
 
 
-def _format_serving(name: str) -> Message:
-    return Message("Serving", f"{name} serves all requests", revision=name)
+def format_initializing(first: Revision) -> Message:
+    """Describe the start of a revision that has nothing to be compared with."""
+    text = f"Starting the first model, {first.name}"
+    if first.is_external:
+        text = f"Recording {format_model(first.uri)} as the baseline"
+    return Message("Initializing", text, revision=first.name)
+
+
+def _format_serving(stable: Revision) -> Message:
+    text = f"{stable.name} serves all requests"
+    if stable.is_external:
+        text = f"The baseline is {format_model(stable.uri)}"
+    return Message("Serving", text, revision=stable.name)
 
 
 def _format_waiting(name: str, why: str = "") -> Message:
@@ -80,9 +92,7 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
             enter_phase(first, Phase.INITIALIZING, seen.now),
             seen.now,
             "Initializing",
-            Message(
-                "Initializing", f"Starting the first model, {wanted.name}", revision=wanted.name
-            ),
+            format_initializing(wanted),
         )
     if wanted.name in seen.serving.ready and seen.serving.routes == status.routing.routes:
         return _finish_first_model(spec, status, seen)
@@ -102,20 +112,18 @@ def _choose_first_model(spec: Spec, status: Status, seen: Observation) -> Revisi
 
 def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     assert status.candidate is not None
-    history = add_to_history(
-        replace(status, peak_weight=100),
-        seen.now,
-        Outcome.PROMOTED,
-        Message("FirstModel", "first model, deployed without a rollout"),
-        spec,
-    )
+    text = "first model, deployed without a rollout"
+    if spec.is_external:
+        text = "recorded as the baseline, without an evaluation"
+    served, cause = replace(status, peak_weight=100), Message("FirstModel", text)
+    history = add_to_history(served, seen.now, Outcome.PROMOTED, cause, spec)
     serving = replace(
         enter_phase(status, Phase.HEALTHY, seen.now),
         stable=status.candidate,
         candidate=None,
         history=history,
     )
-    return with_event(serving, seen.now, "Adopted", _format_serving(status.candidate.name))
+    return with_event(serving, seen.now, "Adopted", _format_serving(status.candidate))
 
 
 def _wait_for_first_model(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -134,9 +142,8 @@ def _wait_for_first_model(spec: Spec, status: Status, seen: Observation) -> Rule
         return stay(status, _format_waiting(name, why + hint if is_down else why))
     reason = reason or _format_late_start(spec, name, seen)
     failed = enter_phase(status, Phase.FAILED, seen.now)
-    message = Message(
-        "Failed", f"{name} cannot serve requests: {reason}{hint}", revision=name, detail=reason
-    )
+    failure = "Cannot accept logs" if spec.is_external else f"{name} cannot serve requests"
+    message = Message("Failed", f"{failure}: {reason}{hint}", revision=name, detail=reason)
     return with_event(failed, seen.now, "Failed", message, warning=True)
 
 
@@ -154,7 +161,7 @@ def stay_idle(spec: Spec, status: Status, seen: Observation) -> RuleResult | Non
         return None
     wanted = build_revision(status.deployment, spec)
     if wanted == status.stable:
-        return stay(enter_phase(status, Phase.HEALTHY, seen.now), _format_serving(wanted.name))
+        return stay(enter_phase(status, Phase.HEALTHY, seen.now), _format_serving(wanted))
     if wanted.name in status.rejected:
         return stay(enter_phase(status, Phase.ROLLED_BACK, seen.now), status.message)
     return None
@@ -192,6 +199,8 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         drift_since=None,
     )
     text = f"Started rollout attempt {trying.attempt} with candidate {candidate.name}"
+    if spec.is_external:
+        text = f"Started evaluation {trying.attempt} with {format_model(candidate.uri)}"
     message = Message("RolloutStarted", text, attempt=trying.attempt, revision=candidate.name)
     return with_event(trying, seen.now, "RolloutStarted", message)
 
@@ -207,7 +216,7 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
         if status.going_back or is_immediate or is_correction(status, seen):
             return start_promotion(status, seen.now)
         if unseen := find_missing_sources(spec, seen.windows):
-            return stay(status, format_missing_sources(name, unseen))
+            return stay(status, format_missing_sources(status.candidate, unseen))
         return advance(spec, status, seen.now, to=0)
     waited = seen.now - status.since if status.since else spec.progress_deadline * 0
     if waited > spec.progress_deadline:
@@ -217,14 +226,16 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
     return stay(status, _format_waiting(name))
 
 
-def format_missing_sources(name: str, errors: dict[str, str]) -> Message:
+def format_missing_sources(candidate: Revision, errors: dict[str, str]) -> Message:
     """Describe the gates whose sources must be available before the candidate gets traffic."""
     listed = "; ".join(f"{gate}: {error}" for gate, error in errors.items())
-    text = f"Waiting for metrics before sending traffic to {name}: {listed}"
+    text = f"Waiting for metrics before sending traffic to {candidate.name}: {listed}"
+    if candidate.is_external:
+        text = f"Waiting for the ledger before evaluating {format_model(candidate.uri)}"
     return Message(
         "WaitingForMetricsSource",
         text,
-        revision=name,
+        revision=candidate.name,
         gates=tuple(errors),
         detail=tuple(errors.values()),
     )

@@ -140,7 +140,7 @@ def _finish(spec: Spec, status: Status, action: ActionVerb | None, seen: Observa
     if action is ActionVerb.PROMOTE_FULL:
         return start_promotion(status, seen.now)
     if unseen := find_missing_sources(spec, seen.windows):
-        return stay(status, format_missing_sources(status.candidate.name, unseen))
+        return stay(status, format_missing_sources(status.candidate, unseen))
     if spec.strategy.preview is None:  # the step was removed, so another one is first
         return advance(spec, replace(status, preview=None), seen.now, to=0)
     return advance(spec, status, seen.now, to=1, by_hand=action is not None)

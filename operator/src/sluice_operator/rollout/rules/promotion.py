@@ -4,6 +4,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation
 
@@ -39,8 +40,10 @@ def start_promotion(status: Status, now: datetime) -> RuleResult:
         drift_since=None,
     )
     name = status.candidate.name
-    message = Message("Promoting", f"Promoting {name}: shifting all traffic to it", revision=name)
-    return with_event(going, now, "Promoting", message)
+    text = f"Promoting {name}: shifting all traffic to it"
+    if status.is_external:
+        text = f"Finishing the evaluation of {format_model(status.candidate.uri)}"
+    return with_event(going, now, "Promoting", Message("Promoting", text, revision=name))
 
 
 def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -49,7 +52,12 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         return None
     assert status.candidate is not None
     candidate = status.candidate
-    cause = Message("AllStepsDone", "the rollout completed and the candidate became stable")
+    ending = "the rollout completed and the candidate became stable"
+    result = f"{candidate.name} is now the stable revision"
+    if spec.is_external:
+        ending = "the evaluation ended, and the version is recommended"
+        result = f"{format_model(candidate.uri)} is recommended"
+    cause = Message("AllStepsDone", ending)
     baking = spec.rollback.bake > timedelta(0)
     over = replace(
         enter_phase(status, Phase.BAKING if baking else Phase.HEALTHY, seen.now),
@@ -64,10 +72,14 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(status, seen.now, Outcome.PROMOTED, cause, spec),
     )
-    text = (
-        f"{candidate.name} is now the stable revision;"
-        f" {assess_quality(spec, status, seen.comparison)}"
-    )
+    checks = _format_checks(spec, status, seen)
+    message = Message("Promoted", f"{result}; {checks}", revision=candidate.name)
+    return with_event(over, seen.now, "Promoted", message)
+
+
+def _format_checks(spec: Spec, status: Status, seen: Observation) -> str:
+    """Describe what was and was not checked before a promotion."""
+    text = str(assess_quality(spec, status, seen.comparison))
     if skew := assess_skew(spec, status):
         text += f"; {skew}"
     if seen.comparison is not None and seen.comparison.unknown:
@@ -77,8 +89,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
             "; the spec does not accept the differences"
             f" {', '.join(one.name for one in unaccepted)}"
         )
-    message = Message("Promoted", text, revision=candidate.name)
-    return with_event(over, seen.now, "Promoted", message)
+    return text
 
 
 def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

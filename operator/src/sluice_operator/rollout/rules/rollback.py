@@ -5,6 +5,7 @@ from datetime import timedelta
 
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, Revision, Routes, Verdict
 
@@ -44,9 +45,10 @@ def remove_when_deleted(spec: Spec, status: Status, seen: Observation) -> RuleRe
     """A deleted deployment loses all routes before its servers stop."""
     if not seen.deleted:
         return None
-    message = Message(
-        "Deleted", "The deployment was deleted; removing its routes and model servers"
-    )
+    text = "The deployment was deleted; removing its routes and model servers"
+    if spec.is_external:
+        text = "The deployment was deleted, and accepts no more logs"
+    message = Message("Deleted", text)
     if status.phase is Phase.TERMINATING:
         return stay(status, message)
     leaving = replace(
@@ -83,6 +85,8 @@ def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult
         history=add_to_history(status, seen.now, outcome, cause, spec),
     )
     text = f"{name} was removed from traffic: {cause}"
+    if spec.is_external:
+        text = f"{format_model(status.candidate.uri)} is not recommended: {cause}"
     message = Message("CandidateRemoved", text, revision=name, detail=cause)
     return with_event(over, seen.now, outcome.value, message)
 

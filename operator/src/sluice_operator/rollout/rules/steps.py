@@ -50,10 +50,10 @@ def advance(
     weight = 100 if to >= len(steps) else steps[to].set_weight or status.weight
     missing = find_blocking(spec, status, find_objectives(spec), to)
     if missing and weight > spec.strategy.max_weight_before_objectives and not by_hand:
-        text = (
-            f"Cannot shift {weight}% of the traffic until these Objective gates are proven safe:"
-            f" {', '.join(missing)}"
-        )
+        held = f"shift {weight}% of the traffic until these Objective gates"
+        if spec.is_external:
+            held = "recommend the version until these gates"
+        text = f"Cannot {held} are proven safe: {', '.join(missing)}"
         message = Message("Unproven", text, weight=weight, gates=missing)
         return pause_rollout(status, now, PauseReason.UNPROVEN, message)
     if to >= len(steps):
@@ -115,11 +115,15 @@ def wait_for_router(spec: Spec, status: Status, seen: Observation) -> RuleResult
             "The router has not applied the desired traffic split:"
             f" {error or 'it reports different routes'}"
         )
+        if spec.is_external:
+            text = f"Waiting for complete logs: {error}"
         message = Message("TrafficDrift", text, detail=error)
         return pause_rollout(status, seen.now, PauseReason.TRAFFIC_DRIFT, message)
     text = (
         f"Waiting for the router to confirm the traffic split ({status.weight}% to the candidate)"
     )
+    if spec.is_external:
+        text = "Waiting for complete logs"
     return stay(status, Message("WaitingForRouter", text, weight=status.weight))
 
 
