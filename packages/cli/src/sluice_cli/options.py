@@ -2,14 +2,20 @@
 
 import inspect
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import fields
 from enum import StrEnum
 from functools import wraps
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+T = TypeVar("T", bound="DataclassInstance")
 
 
 class Output(StrEnum):
@@ -64,11 +70,17 @@ def parse_pairs(typed: list[str] | None, option: str, key: str) -> list[tuple[st
     return [pair.partition("=")[::2] for pair in typed or ()]
 
 
+def build_options(kind: type[T], parameters: Mapping[str, Any], **converted: Any) -> T:
+    """Build a dataclass from converted values, and the parameters that are named like a field."""
+    same = {one.name: parameters[one.name] for one in fields(kind) if one.name in parameters}
+    return kind(**same | converted)
+
+
 def read_target(context: typer.Context) -> Target:
     """Return the target specified by the options typed so far."""
-    fields = {name: context.params[name] for name in _TARGET if context.params.get(name)}
-    paths = fields.keys() & {"home", "kubeconfig"}
-    return Target(**fields | {name: expand_path(fields[name]) for name in paths})
+    given = {name: context.params[name] for name in _TARGET if context.params.get(name)}
+    paths = given.keys() & {"home", "kubeconfig"}
+    return Target(**given | {name: expand_path(given[name]) for name in paths})
 
 
 def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:

@@ -1,15 +1,15 @@
 """Runs `sluice predict` in the way that its options select, and prints the result."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import typer
 from rich.markup import escape
 from rich.progress import BarColumn, Progress, TimeElapsedColumn
-from sluice.services.installation.target import Target, format_hint
+from sluice.services.installation.target import format_hint
 from sluice.services.messages.text import format_count
 from sluice.services.monitor.wording import STATES_BY_REASON
 from sluice.services.predict.local import (
@@ -23,7 +23,7 @@ from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
 
 from sluice_cli.monitor import render_columns
-from sluice_cli.options import parse_pairs
+from sluice_cli.options import build_options, parse_pairs
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 
 NEEDS_ATTENTION: Final = 2
@@ -36,20 +36,7 @@ _STATES: Final = {True: "[bold red]alarm[/]", False: "ok", None: "unknown"}
 class PredictOptions:
     """The options of `sluice predict`, which are described in `commands/predict.py`."""
 
-    place: Target
-    model: str
-    source: str
-    target: str
-    table: str
-    query: str
-    stated: list[str] | None
-    keep: list[str] | None
-    prefix: str
-    base: str
-    workspace: Path
-    registry: str
-    ledger: str | None
-    no_record: bool
+    batch: BatchSettings
     as_json: bool
     report: Path | None
     exit_code: bool
@@ -62,11 +49,9 @@ class PredictOptions:
     settings: Path | None
     host: str
     image: str
-    probabilities: bool = False
-    subject_column: str = ""
-    engine: str = ""
 
     def __post_init__(self) -> None:
+        batch = self.batch
         ways = (self.pipeline, self.pods, self.cluster, self.schedule, self.compile_to)
         mistakes = {
             "use only one of --pipeline, --pods, --cluster, --schedule and --compile": sum(
@@ -79,13 +64,13 @@ class PredictOptions:
             ),
             "omit --base, --registry and --ledger, because a cluster run reads them from"
             " cluster.yaml and its ConfigMap": self.is_remote
-            and (self.base or self.registry or self.ledger),
+            and (batch.base or batch.model.registry or batch.ledger),
             "omit --report and --exit-code, because the result stays in Kubeflow": (
                 self.is_remote and not self.pods and (self.report or self.exit_code)
             ),
             "--report requires a file name that ends in .html": self.report
             and self.report.suffix != ".html",
-            "MODEL and SOURCE must not be empty": not (self.model and self.source),
+            "MODEL and SOURCE must not be empty": not (batch.model.model and batch.source["path"]),
         }
         for message in (message for message, is_made in mistakes.items() if is_made):
             raise typer.BadParameter(message)
@@ -95,33 +80,29 @@ class PredictOptions:
         """Whether the batch runs in a cluster."""
         return bool(self.pods or self.cluster or self.schedule or self.compile_to)
 
-    def build_settings(self) -> BatchSettings:
-        """Return the settings of the batch."""
-        keys = {key.strip(): value for key, value in parse_pairs(self.stated, "--source", "KEY")}
-        kept = (name.strip() for names in self.keep or () for name in names.split(","))
-        return BatchSettings(
-            model=ModelSettings(
-                place=self.place, model=self.model, workspace=self.workspace, registry=self.registry
-            ),
-            source=keys | {"path": self.source} | ({"query": self.query} if self.query else {}),
-            target=self.target,
-            table=self.table,
-            keep=tuple(filter(None, kept)) if self.keep else None,
-            prefix=self.prefix,
-            probabilities=self.probabilities,
-            subject_column=self.subject_column,
-            record=not self.no_record,
-            base=self.base,
-            ledger=self.ledger or "",
-            engine=self.engine,
-        )
+
+def parse_options(typed: Mapping[str, Any]) -> PredictOptions:
+    """Convert the parameters of `sluice predict`."""
+    keys = {key.strip(): value for key, value in parse_pairs(typed["stated"], "--source", "KEY")}
+    query = {"query": typed["query"]} if typed["query"] else {}
+    kept = (name.strip() for names in typed["keep"] or () for name in names.split(","))
+    batch = build_options(
+        BatchSettings,
+        typed,
+        model=build_options(ModelSettings, typed),
+        source=keys | {"path": typed["source"]} | query,
+        keep=tuple(filter(None, kept)) if typed["keep"] else None,
+        record=not typed["no_record"],
+        ledger=typed["ledger"] or "",
+    )
+    return build_options(PredictOptions, typed, batch=batch)
 
 
 def run_batch(options: PredictOptions) -> int:
     """Run, schedule or compile the batch, print the result, and return the exit code."""
     if options.is_remote:
         return _run_remotely(options)
-    batch = options.build_settings()
+    batch = options.batch
     outcome = predict_in_pipeline(batch) if options.pipeline else predict_here(batch, show_rows)
     return print_result(outcome, options)
 
@@ -131,11 +112,13 @@ def _run_remotely(options: PredictOptions) -> int:
     from sluice.services.training.remote import format_schedule  # noqa: PLC0415
 
     batch = remote.RemoteBatch(
-        batch=options.build_settings(),
+        batch=options.batch,
         settings=options.settings,
         host=options.host,
         image=options.image,
-        target=remote.choose_installation(options.place, options.settings, options.host),
+        target=remote.choose_installation(
+            options.batch.model.place, options.settings, options.host
+        ),
     )
     if options.pods:
         return print_result(batch.run_pod(), options)
@@ -214,8 +197,8 @@ def _print_text(outcome: BatchOutcome, options: PredictOptions) -> None:
         rows_seen = format_count(report.training_rows, "row")
         print_line(f"the shadow left out {rows_seen} that a model has learned from")
     if report.recorded:
-        command = options.place.format_command("monitor", report.model.deployment)
-        column = f"{options.prefix}request_id, renamed to " if options.prefix else ""
+        command = options.batch.model.place.format_command("monitor", report.model.deployment)
+        column = f"{options.batch.prefix}request_id, renamed to " if options.batch.prefix else ""
         print_line(
             escape(f"recorded for `{command}`; to submit labels, use the column {column}request_id")
         )

@@ -68,12 +68,12 @@ class Operations(ClientBase):
         recall: float = defaults.RECALL,
         auc: float = defaults.AUC,
         label_delay: str | timedelta = defaults.LABEL_DELAY,
-        profile: str = "flat",
+        profile: str = defaults.PROFILE,
         prometheus: str = "",
         revision: str = "",
         runs: int = defaults.RUNS,
         seed: int = defaults.SEED,
-        jobs: int = 0,
+        jobs: int = defaults.JOBS,
         keep: PathLike | None = None,
         progress: bool = False,
     ) -> Rehearsal:
@@ -131,9 +131,9 @@ class Operations(ClientBase):
             prometheus=prometheus,
             revision=revision,
             candidates=to_names(candidates),
-            runs=_to_count(runs, "runs", 1),
-            seed=_to_count(seed, "seed", 0),
-            jobs=_to_count(jobs, "jobs", 0),
+            runs=_to_count(runs, "runs"),
+            seed=_to_count(seed, "seed"),
+            jobs=_to_count(jobs, "jobs"),
             keep=make_absolute(keep) if keep else None,
             target=target,
             typed=frozenset(given),
@@ -267,7 +267,7 @@ class Operations(ClientBase):
             namespaces=to_names(namespaces),
         )
         method = None if verify is None else _choose(Method, verify, "verify")
-        kept = None if keep is None else _to_count(keep, "keep", 1)
+        kept = None if keep is None else _to_count(keep, "keep")
         with translate_errors(_BACKUP), show_progress(is_shown=progress):
             created = tasks.create(to_location(location, "location"), installation)
             verification, pruned = tasks.verify_and_prune(created, method, kept)
@@ -285,9 +285,9 @@ class Operations(ClientBase):
     def verify_backup(
         self,
         location: PathLike,
-        name: str = defaults.BACKUP,
+        name: str = defaults.LATEST_BACKUP,
         *,
-        method: VerifyMethod = "auto",
+        method: VerifyMethod = defaults.VERIFY_METHOD,
         progress: bool = False,
     ) -> Backup:
         """Verify a backup, and raise an exception if it is damaged.
@@ -392,7 +392,8 @@ def _to_seconds(value: object, argument: str) -> float:
     return float(value)
 
 
-def _to_count(value: object, argument: str, least: int) -> int:
+def _to_count(value: object, argument: str) -> int:
+    least = defaults.MINIMUM[argument]
     if isinstance(value, bool) or not isinstance(value, Integral) or int(value) < least:
         raise _reject(value, argument, f"an integer of at least {least}")
     return int(value)

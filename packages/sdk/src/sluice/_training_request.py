@@ -12,8 +12,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from sluice.errors import InvalidInputError
+from sluice.services import defaults
 
-PROJECT_FILE: Final = "sluice.yaml"
+PROJECT_FILE: Final = defaults.PROJECT_FILE.name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,6 +15,7 @@ app = typer.Typer(
     no_args_is_help=True,
 )
 
+_METHOD = Method(defaults.VERIFY_METHOD)
 LocationArgument = Annotated[
     str, typer.Argument(help="backup location: a folder or s3://BUCKET/PATH")
 ]
@@ -56,7 +57,9 @@ def create(  # noqa: PLR0913, PLR0917 - each is an option of the command
     keep: Annotated[
         int | None,
         typer.Option(
-            "--keep", min=1, help="keep only the newest N backups; by default all are kept"
+            "--keep",
+            min=defaults.MINIMUM["keep"],
+            help="keep only the newest N backups; by default all are kept",
         ),
     ] = None,
     method: Annotated[
@@ -108,14 +111,14 @@ def list_backups(
 @app.command()
 def verify(
     location: LocationArgument,
-    name: NameArgument = defaults.BACKUP,
+    name: NameArgument = defaults.LATEST_BACKUP,
     method: Annotated[
         Method,
         typer.Option(
             "--method",
             help="restore needs PostgreSQL's server programs; auto falls back to checksum",
         ),
-    ] = Method.AUTO,
+    ] = _METHOD,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Verify a backup's checksums, restore its databases temporarily, and compare row counts."""

@@ -135,9 +135,8 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     none. The target is replaced only after all rows are written. {date} in SOURCE, TARGET, --query
     and --table expands to the date of the run, in UTC.
     """
-    typed = {key: value for key, value in locals().items() if key != "line"}
     if not (pipeline or pods):
         warn_about_workspace(place, line)
-    from sluice_cli.predict import PredictOptions, run_batch
+    from sluice_cli.predict import parse_options, run_batch
 
-    raise typer.Exit(run_batch(PredictOptions(**typed)))
+    raise typer.Exit(run_batch(parse_options(locals())))

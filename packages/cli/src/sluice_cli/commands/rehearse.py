@@ -5,14 +5,13 @@ from typing import Annotated
 
 import typer
 from sluice.services import defaults
+from sluice.services.defaults import MINIMUM
 from sluice.services.installation.target import Target
-from sluice.services.rehearse.choices import (
-    DEFAULT_CANDIDATES,
-    Profile,
-)
+from sluice.services.rehearse.choices import DEFAULT_CANDIDATES, Profile
 
-from sluice_cli.options import Output, OutputOption, is_typed, with_target_excluding
+from sluice_cli.options import Output, OutputOption, build_options, is_typed, with_target_excluding
 
+_PROFILE = Profile(defaults.PROFILE)
 _BOTH_WRONG = "share of requests on which exactly one of stable and an equal candidate is right"
 _FileOption = Annotated[Path, typer.Option("--file", "-f", help="the ModelDeployment")]
 _RateOption = Annotated[float, typer.Option(help="total requests per second")]
@@ -42,10 +41,15 @@ _CandidateOption = Annotated[
         help=f"candidate to simulate; may be repeated; defaults to {', '.join(DEFAULT_CANDIDATES)}"
     ),
 ]
-_RunsOption = Annotated[int, typer.Option(min=1, help="simulated rollouts per candidate")]
-_SeedOption = Annotated[int, typer.Option(min=0, help="random seed")]
+_RunsOption = Annotated[
+    int, typer.Option(min=MINIMUM["runs"], help="simulated rollouts per candidate")
+]
+_SeedOption = Annotated[int, typer.Option(min=MINIMUM["seed"], help="random seed")]
 _JobsOption = Annotated[
-    int, typer.Option("--jobs", "-j", min=0, help="number of processes; 0 for one per core")
+    int,
+    typer.Option(
+        "--jobs", "-j", min=MINIMUM["jobs"], help="number of processes; 0 for one per core"
+    ),
 ]
 _KeepOption = Annotated[
     Path | None, typer.Option(help="save results here, and resume from them next time")
@@ -64,13 +68,13 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     accuracy: _AccuracyOption = defaults.ACCURACY,
     disagreement: _DisagreementOption = defaults.DISAGREEMENT,
     label_delay: _DelayOption = defaults.LABEL_DELAY,
-    profile: _ProfileOption = Profile.FLAT,
+    profile: _ProfileOption = _PROFILE,
     prometheus: _PrometheusOption = "",
     revision: _RevisionOption = "",
     candidate: _CandidateOption = None,
     runs: _RunsOption = defaults.RUNS,
     seed: _SeedOption = defaults.SEED,
-    jobs: _JobsOption = 0,
+    jobs: _JobsOption = defaults.JOBS,
     keep: _KeepOption = None,
     mean_error: _MeanErrorOption = defaults.MEAN_ERROR,
     prevalence: _PrevalenceOption = defaults.PREVALENCE,
@@ -88,26 +92,6 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
 
     from sluice_cli.rehearse import run_rehearsal
 
-    given = RehearseOptions(
-        rate=rate,
-        error_rate=error_rate,
-        slow_rate=slow_rate,
-        accuracy=accuracy,
-        disagreement=disagreement,
-        label_delay=label_delay,
-        profile=profile,
-        prometheus=prometheus,
-        revision=revision,
-        candidates=tuple(candidate or ()),
-        runs=runs,
-        seed=seed,
-        jobs=jobs,
-        keep=keep,
-        mean_error=mean_error,
-        prevalence=prevalence,
-        recall=recall,
-        auc=auc,
-        target=target,
-        typed=frozenset(name for name in line.params if is_typed(line, name)),
-    )
+    typed = frozenset(name for name in line.params if is_typed(line, name))
+    given = build_options(RehearseOptions, locals(), candidates=tuple(candidate or ()), typed=typed)
     run_rehearsal(file, given, html, output)

@@ -1,4 +1,4 @@
-"""The default of each option that both the command line and the Python API offer.
+"""The default and the limit of each option that both the command line and the Python API offer.
 
 Help and completion read this module, so it imports nothing slow.
 """
@@ -11,7 +11,8 @@ PORT: Final = 9000
 ALIAS: Final = "challenger"
 NAMESPACE: Final = "sluice"
 RELEASE: Final = "sluice"
-BACKUP: Final = "latest"
+LATEST_BACKUP: Final = "latest"
+VERIFY_METHOD: Final = "auto"
 FEAST_FOLDER: Final = "feature_repo"
 PRUNE_UNUSED_FOR: Final = "7d"
 GC_OLDER_THAN: Final = "30d"
@@ -29,5 +30,10 @@ PREVALENCE: Final = 0.02
 RECALL: Final = 0.5
 AUC: Final = 0.8
 LABEL_DELAY: Final = "1h"
+PROFILE: Final = "flat"
 RUNS: Final = 200
 SEED: Final = 1
+JOBS: Final = 0
+
+MINIMUM: Final = {"runs": 1, "seed": 0, "jobs": 0, "keep": 1}
+"""The lowest valid value of each count."""

@@ -16,8 +16,9 @@ from sluice.services.backup.manifest import File, Manifest, NewerError, parse_ma
 from sluice.services.backup.repository import MANIFEST, Repository
 from sluice.services.backup.streams import BLOCK_BYTES, Meter, MeteredReader, Report, format_size
 from sluice.services.backup.verification_record import RECORD, Verification, read_verification
+from sluice.services.defaults import LATEST_BACKUP
 
-LATEST: Final = "latest"
+LATEST: Final = LATEST_BACKUP
 ABANDONED_AFTER: Final = timedelta(days=2)
 """An incomplete backup younger than this may still be in progress."""
 _NAME: Final = re.compile(r"\d{8}-\d{6}-\d{3}")

@@ -21,10 +21,11 @@ from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.cluster.sources import list_local_files, list_local_tables
 from sluice.services.project import parse_source, require_name, write_project_file
 
-FILE: Final = "sluice.yaml"
+FILE: Final = PROJECT_FILE.name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
