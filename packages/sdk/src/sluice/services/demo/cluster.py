@@ -8,7 +8,6 @@ from typing import Any
 import httpx
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
-from sluice_ledger.url import open_ledger
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.demo.display import Display
@@ -17,6 +16,7 @@ from sluice.services.demo.requests import Request, build_requests
 from sluice.services.demo.rollout import deploy_first_model
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite
+from sluice.services.installation.cluster.ledger import open_with_role
 from sluice.services.installation.cluster_services import ClusterServices
 from sluice.services.installation.target import Target
 from sluice.services.training.installation import ClusterTraining
@@ -39,7 +39,7 @@ class ClusterDemo:
         self._scenario, self._target, self._display = scenario, target, display
         self._began = time.monotonic()
         self._url = f"{installation.open_gateway()}/v2/models/{scenario.deployment}/infer"
-        self.ledger = open_ledger(installation.open_ledger("label"))
+        self.ledger = open_with_role(installation, "label")
         self._training = ClusterTraining(installation=installation, mode=RemoteMode(job=job))
         rollouts = Rollouts(cluster=installation.api, namespace=installation.namespace)
         self.site = ClusterSite(rollouts=rollouts)

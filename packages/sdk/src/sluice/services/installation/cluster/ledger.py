@@ -10,7 +10,7 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
 
 from sluice.services.installation.cluster.namespace_ledger import open_namespace_ledger
-from sluice.services.installation.cluster_services import connect
+from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.ledger_url import require_ledger_file
 from sluice.services.installation.target import Backends, Target
 from sluice.services.messages.notices import warn_about_variable
@@ -22,26 +22,27 @@ def open_cluster_ledger(target: Target, role: str) -> Iterator[Ledger]:
     if target.backends:
         yield _open_directly(target, target.backends)
         return
-    token = ""
     with ExitStack() as resources:
         if url := os.environ.get(LEDGER_URL):
             require_ledger_file(url, LEDGER_URL)
             warn_about_variable(LEDGER_URL, "ledger")
+            ledger = open_ledger(url)
         else:
-            installation = resources.enter_context(connect(target))
-            # Threads can use different roles, so the token must not pass through the environment.
-            url = installation.select_records(installation.open_ledger(""), role)
-            token = installation.find_ledger_token(role)
-        yield resources.enter_context(closing(_open(url, token)))
+            ledger = open_with_role(resources.enter_context(connect(target)), role)
+        yield resources.enter_context(closing(ledger))
+
+
+def open_with_role(installation: ClusterServices, role: str) -> Ledger:
+    """Open the ledger with the token of a role, unless the user has set one."""
+    # Threads can use different roles, so the token must not pass through the environment.
+    url = installation.select_records(installation.open_ledger(""), role)
+    token = installation.find_ledger_token(role)
+    if not (token and url.startswith(("http://", "https://"))):
+        return open_ledger(url)
+    return HttpLedger(url, lambda: token, os.environ.get(LEDGER_NAMESPACE, ""))
 
 
 def _open_directly(target: Target, backends: Backends) -> Ledger:
     with connect(target) as installation:
         url = installation.open_ledger("")
         return open_namespace_ledger(url, backends.ledger_token_file, installation.namespace)
-
-
-def _open(url: str, token: str) -> Ledger:
-    if not (token and url.startswith(("http://", "https://"))):
-        return open_ledger(url)
-    return HttpLedger(url, lambda: token, os.environ.get(LEDGER_NAMESPACE, ""))
