@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from datetime import timedelta
 from ipaddress import ip_address
 from pathlib import Path
@@ -139,20 +140,15 @@ class Deployments(ClientBase):
             batch: Whether the policy judges on `predict_batch` jobs instead of requests.
             server: Your own model server, instead of a registered model.
         """
-        from sluice.services.policy.deployment_file import write_deployment
+        from sluice.services.deploy.new_file import write_new_file
         from sluice.services.policy.label_options import parse_label_options
 
         require_text(name, "name")
-        path = Path(file or f"{name}.yaml").expanduser()
+        path = Path(file).expanduser() if file else None
         arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
-        policy: dict[str, Any] = {"has_labels": labels, "labels": arrival, "is_batch": batch}
-        if server is None:
-            write_deployment(self._target, name, path, self._workspace, **policy)
-        else:
-            from sluice.services.own_server.manifest import write_manifest
-
-            with reword_notices(_ARGUMENTS):
-                write_manifest(self._target, name, server, path, **policy)
+        policy = {"has_labels": labels, "labels": arrival, "is_batch": batch}
+        with nullcontext() if server is None else reword_notices(_ARGUMENTS):
+            path, _ = write_new_file(self._target, name, path, self._workspace, server, **policy)
         return make_absolute(path)
 
     @public

@@ -203,9 +203,10 @@ class Incident:
     @property
     def timeline(self) -> "pd.DataFrame":
         """Alarms, actions and training runs, oldest first. A pending action has no time."""
-        status = self._incident.status
+        from sluice.services.monitor.incidents import list_pending
+
+        status, pending = self._incident.status, list_pending(self._incident)
         done = [(one.at, one.by or "monitor", one.reason, one.message) for one in status.timeline]
-        pending = self._incident.spec.actions[status.actions_seen :]
         rows = [*done, *((None, one.by, one.verb.value, one.reason) for one in pending)]
         return build_frame(("at", "by", "event", "message"), rows)
 
@@ -230,6 +231,8 @@ class Incident:
 
 def build_incident(found: "incident.Incident") -> Incident:
     """Return the public form of an Incident object."""
+    from sluice.services.monitor.incidents import list_pending
+
     status = found.status
     return Incident(
         name=found.metadata.name,
@@ -241,7 +244,7 @@ def build_incident(found: "incident.Incident") -> Incident:
         opened_at=status.opened_at,
         closed_at=status.closed_at,
         resolution=status.resolution,
-        pending=tuple(one.verb.value for one in found.spec.actions[status.actions_seen :]),
+        pending=tuple(one.verb.value for one in list_pending(found)),
         _incident=found,
     )
 

@@ -43,7 +43,7 @@ def up(
             help="IP address to listen on; unless it is loopback, every deployment needs"
             " spec.access",
         ),
-    ] = "127.0.0.1",
+    ] = defaults.HOST,
 ) -> None:
     """Start Envoy, a model server per revision, the rollout controller and the monitor locally.
 

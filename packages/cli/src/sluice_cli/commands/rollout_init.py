@@ -110,14 +110,11 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     reads from the response.
     """
     typed = locals() | {"target": label, "source": dict(parse_pairs(source, "--source", "KEY"))}
-    from sluice.services.policy.deployment_file import write_deployment
+    from sluice.services.deploy.new_file import write_new_file
     from sluice.services.policy.label_options import parse_label_options
 
     labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
-    policy: dict[str, Any] = {"has_labels": not no_labels, "labels": labels, "is_batch": batch}
-    if given := {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}:
-        from sluice.services.own_server.manifest import write_manifest
-
-        typer.echo(write_manifest(target, name, Server(**given), file, **policy))
-    else:
-        typer.echo(write_deployment(target, name, file, workspace, **policy))
+    policy = {"has_labels": not no_labels, "labels": labels, "is_batch": batch}
+    given = {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}
+    server = Server(**given) if given else None
+    typer.echo(write_new_file(target, name, file, workspace, server, **policy)[1])

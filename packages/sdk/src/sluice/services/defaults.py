@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 PROJECT_FILE: Final = Path("sluice.yaml")
+HOST: Final = "127.0.0.1"
 PORT: Final = 9000
 ALIAS: Final = "challenger"
 NAMESPACE: Final = "sluice"

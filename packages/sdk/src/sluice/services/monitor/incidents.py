@@ -203,7 +203,7 @@ def append_action(
     for _ in range(ATTEMPTS):
         body = _find_incident(place, name)
         incident = parse_object(Incident, body)
-        if action in _list_pending(incident)[-1:]:
+        if action in list_pending(incident)[-1:]:
             return incident
         if seen is not None and _is_repeated(incident, action, seen):
             return incident
@@ -263,7 +263,7 @@ def list_verbs(incident: Incident) -> list[str]:
 
 def _is_taken(incident: Incident) -> bool:
     return incident.status.state is IncidentState.ACKNOWLEDGED or any(
-        one.verb is IncidentVerb.ACKNOWLEDGE for one in _list_pending(incident)
+        one.verb is IncidentVerb.ACKNOWLEDGE for one in list_pending(incident)
     )
 
 
@@ -303,7 +303,8 @@ def _find_incident(place: Rollouts, name: str) -> Object:
     return body
 
 
-def _list_pending(incident: Incident) -> tuple[IncidentAction, ...]:
+def list_pending(incident: Incident) -> tuple[IncidentAction, ...]:
+    """Return the actions that the monitor has not processed yet."""
     return incident.spec.actions[incident.status.actions_seen :]
 
 

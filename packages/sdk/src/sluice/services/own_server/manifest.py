@@ -153,11 +153,8 @@ def format_manifest(
     return text
 
 
-def write_manifest(
-    target: Target, name: str, server: Server, file: Path | None, **policy: Any
-) -> str:
+def write_manifest(target: Target, name: str, server: Server, file: Path, **policy: Any) -> str:
     """Write the result of `format_manifest` to a new file, and describe the next steps."""
-    file = file or Path(f"{name}.yaml")
     if file.exists():
         raise ProjectError(
             f"{file} already exists",

@@ -113,19 +113,19 @@ _WITHOUT_LABELS: Final = "This policy compares predictions only. It does not jud
 def write_deployment(
     target: Target,
     name: str,
-    file: Path | None,
+    file: Path,
     workspace: Path,
     *,
-    has_labels: bool = True,
-    labels: Labels | None = None,
-    is_batch: bool = False,
+    has_labels: bool,
+    labels: Labels | None,
+    is_batch: bool,
 ) -> str:
     """Write a ModelDeployment for the newest version of a model, and describe the next steps.
 
     Args:
         target: The installation that will serve the model.
         name: The registered name of the model, which is the name of the project.
-        file: The output file. Defaults to the name with `.yaml`.
+        file: The output file.
         workspace: The workspace in which the model was trained, unless the target is a cluster.
         has_labels: Whether the policy can wait for labels.
         labels: How labels arrive.
@@ -144,7 +144,6 @@ def write_deployment(
             gate = build_default_gate(package, has_labels=has_labels, labels=labels)
             digest = package.digest if is_governed(open_rollouts(target), {}) else ""
         namespace, needs_token = inspect_cluster(registry.installation)
-    file = file or Path(f"{name}.yaml")
     text = format_deployment(
         name,
         uri,

@@ -19,10 +19,12 @@ from sluice_operator.simulation.labels_needed import (
 )
 from sluice_operator.simulation.tallies import find_verdict_seconds
 
-from sluice.services.messages.durations import format_seconds
+from sluice.services import defaults
+from sluice.services.messages.durations import format_seconds, parse_label_delay
 
 RATE: Final = 1.0
 """Predictions per second, unless the user specifies them."""
+_DELAY = parse_label_delay(defaults.PLAN_LABEL_DELAY)
 _DAY, _HOUR = 86_400, 3_600
 _MIN_RATE, _MIN_COVERAGE = 1e-6, 1e-6
 _RESERVE = 2.0
@@ -39,8 +41,8 @@ class LabelTraffic:
     """
 
     rate: float | None = None
-    coverage: float = 1.0
-    delay: timedelta = timedelta(0)
+    coverage: float = defaults.PLAN_LABEL_COVERAGE
+    delay: timedelta = _DELAY
 
     def __post_init__(self) -> None:
         if self.rate is not None and not _MIN_RATE <= self.rate < inf:

@@ -141,7 +141,7 @@ def choose_address(
         inform(f"Sluice was not stopped cleanly, and restarts on {host}, port {port}")
     if port is None:
         port = PortPool().acquire() if may_move and not is_free(DEFAULT_PORT) else DEFAULT_PORT
-    return port, host or LOOPBACK
+    return port, host or defaults.HOST
 
 
 def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:

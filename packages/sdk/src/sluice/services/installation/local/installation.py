@@ -23,6 +23,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
 from typing_extensions import override
 
+from sluice.services import defaults
 from sluice.services.installation.base_url import describe_base_urls
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.home import open_home
@@ -282,7 +283,7 @@ class LocalInstallation(Installation):
     @override
     def format_gateway(self) -> str:
         endpoint = control.find_endpoint(Home(root=self._target.home))
-        return endpoint.url if endpoint else "http://127.0.0.1:9000"
+        return endpoint.url if endpoint else f"http://{defaults.HOST}:{defaults.PORT}"
 
     @override
     def format_monitor_check(self) -> str:

@@ -1,0 +1,25 @@
+"""Writes the first ModelDeployment of a registered model or of a user's own server."""
+
+from pathlib import Path
+from typing import Any
+
+from sluice.services.installation.target import Target
+from sluice.services.own_server.options import Server
+from sluice.services.policy.deployment_file import write_deployment
+
+
+def write_new_file(
+    target: Target,
+    name: str,
+    file: Path | None,
+    workspace: Path,
+    server: Server | None,
+    **policy: Any,
+) -> tuple[Path, str]:
+    """Return the file, which defaults to `NAME.yaml`, and a description of the next steps."""
+    file = file or Path(f"{name}.yaml")
+    if server is None:
+        return file, write_deployment(target, name, file, workspace, **policy)
+    from sluice.services.own_server.manifest import write_manifest  # noqa: PLC0415 - slow to import
+
+    return file, write_manifest(target, name, server, file, **policy)
