@@ -2449,6 +2449,26 @@ spec:
                   should use it instead of `message`, whose wording can change between releases.
                 type: string
                 maxLength: 128
+              params:
+                description: Parts of the last decision's message.
+                type: object
+                properties:
+                  gate:
+                    description: The gate that the message is about.
+                    type: string
+                    maxLength: 128
+                  checks:
+                    description: What was and was not checked before a promotion.
+                    type: string
+                    maxLength: 4096
+                  serverFailure:
+                    description: The latest failure of your own server before its rollback.
+                    type: string
+                    maxLength: 4096
+                  withoutCommand:
+                    description: The message without the command that it suggests.
+                    type: string
+                    maxLength: 4096
               since:
                 description: When the phase began.
                 type: string
@@ -3418,6 +3438,26 @@ spec:
                     description: Stable identifier of `message`.
                     type: string
                     maxLength: 128
+                  params:
+                    description: Parts of `message`.
+                    type: object
+                    properties:
+                      gate:
+                        description: The gate that the message is about.
+                        type: string
+                        maxLength: 128
+                      checks:
+                        description: What was and was not checked before a promotion.
+                        type: string
+                        maxLength: 4096
+                      serverFailure:
+                        description: The latest failure of your own server before its rollback.
+                        type: string
+                        maxLength: 4096
+                      withoutCommand:
+                        description: The message without the command that it suggests.
+                        type: string
+                        maxLength: 4096
               retreat:
                 description: Why the candidate is being rolled back, if it is.
                 type: object
@@ -3434,6 +3474,26 @@ spec:
                     description: Stable identifier of `cause`, such as `GateHarm` or `UserAction`.
                     type: string
                     maxLength: 128
+                  params:
+                    description: Parts of `cause`.
+                    type: object
+                    properties:
+                      gate:
+                        description: The gate that the message is about.
+                        type: string
+                        maxLength: 128
+                      checks:
+                        description: What was and was not checked before a promotion.
+                        type: string
+                        maxLength: 4096
+                      serverFailure:
+                        description: The latest failure of your own server before its rollback.
+                        type: string
+                        maxLength: 4096
+                      withoutCommand:
+                        description: The message without the command that it suggests.
+                        type: string
+                        maxLength: 4096
               goingBack:
                 description: Whether the attempt restores an earlier stable revision (Undo), without steps.
                 type: boolean
@@ -4074,6 +4134,26 @@ spec:
                       description: Stable identifier of `cause`, such as `GateHarm` or `UserAction`.
                       type: string
                       maxLength: 128
+                    params:
+                      description: Parts of `cause`.
+                      type: object
+                      properties:
+                        gate:
+                          description: The gate that the message is about.
+                          type: string
+                          maxLength: 128
+                        checks:
+                          description: What was and was not checked before a promotion.
+                          type: string
+                          maxLength: 4096
+                        serverFailure:
+                          description: The latest failure of your own server before its rollback.
+                          type: string
+                          maxLength: 4096
+                        withoutCommand:
+                          description: The message without the command that it suggests.
+                          type: string
+                          maxLength: 4096
                     peakWeight:
                       description: Highest weight that the candidate had.
                       type: integer

@@ -131,6 +131,26 @@ spec:
                 description: Reason for the outcome.
                 type: string
                 maxLength: 4096
+              params:
+                description: Parts of `cause`.
+                type: object
+                properties:
+                  gate:
+                    description: The gate that the message is about.
+                    type: string
+                    maxLength: 128
+                  checks:
+                    description: What was and was not checked before a promotion.
+                    type: string
+                    maxLength: 4096
+                  serverFailure:
+                    description: The latest failure of your own server before its rollback.
+                    type: string
+                    maxLength: 4096
+                  withoutCommand:
+                    description: The message without the command that it suggests.
+                    type: string
+                    maxLength: 4096
               peakWeight:
                 description: Highest weight that the candidate had.
                 type: integer
@@ -173,6 +193,26 @@ spec:
                       description: Stable identifier of `message`.
                       type: string
                       maxLength: 128
+                    params:
+                      description: Parts of `message`.
+                      type: object
+                      properties:
+                        gate:
+                          description: The gate that the message is about.
+                          type: string
+                          maxLength: 128
+                        checks:
+                          description: What was and was not checked before a promotion.
+                          type: string
+                          maxLength: 4096
+                        serverFailure:
+                          description: The latest failure of your own server before its rollback.
+                          type: string
+                          maxLength: 4096
+                        withoutCommand:
+                          description: The message without the command that it suggests.
+                          type: string
+                          maxLength: 4096
                     phase:
                       description: Phase after the decision.
                       type: string

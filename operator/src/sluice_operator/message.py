@@ -5,8 +5,10 @@ from typing import Any, Self
 
 from typing_extensions import override
 
-_DISPLAY_ONLY = frozenset({"detail", "effect"})
-"""Parameters that digests leave out: text from other components, and estimates that no rule reads.
+_DISPLAY_ONLY = frozenset(
+    {"detail", "effect", "checks", "idle", "server_failure", "without_command"}
+)
+"""Parameters that digests leave out: prose, and values that no rule reads.
 Messages inside them are still covered."""
 
 
@@ -40,11 +42,6 @@ class Message(str):
 def get_code(text: str) -> str:
     """Return the code of a text, or "" if it is empty or an earlier version wrote it."""
     return text.code if isinstance(text, Message) else ""
-
-
-def restore_message(code: str | None, text: str) -> str:
-    """Return a stored text with its code, if one was stored."""
-    return Message(code, text) if code else text
 
 
 def message_to_dict(message: Message) -> dict[str, Any]:

@@ -27,6 +27,7 @@ from sluice_operator.controller.state import (
     persistent_part,
 )
 from sluice_operator.controller.status import StatusView
+from sluice_operator.controller.stored_messages import store_params
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED, UNFOLLOWED
@@ -152,6 +153,7 @@ def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
             "at": format_micro_timestamp(one.at),
             "reason": one.reason,
             "message": format_message(one.message),
+            **store_params(one.message),
         }
         for one in result.decision.events
         if one.reason in reasons
@@ -188,6 +190,7 @@ def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
     shown: Plain = {
         "outcome": ended.outcome.value,
         "cause": format_message(ended.cause),
+        **store_params(ended.cause),
         "peakWeight": ended.peak_weight,
         "endedAt": format_micro_timestamp(ended.ended_at),
     }
@@ -215,7 +218,7 @@ def decision_to_dict(result: ReconcileResult) -> Plain:
         "mirror": 0 if after.is_external else after.mirror,
     }
     if code := get_code(message):
-        entry["code"] = code
+        entry |= {"code": code, **store_params(message)}
     if gates := _gates_to_list(result):
         entry["gates"] = gates
     if (done := result.executed_action) is not None:

@@ -19,7 +19,7 @@ from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
 
 from sluice_operator.controller.status import parse_optional_time, parse_time
-from sluice_operator.message import restore_message
+from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.registry.report import mark_reported
 from sluice_operator.rollout.frozen_texts import WAITING_CODES
 from sluice_operator.rollout.revision import run_name
@@ -245,7 +245,9 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         rejected=tuple(plain.get("rejected", ())),
         last_action=plain.get("lastAction", ""),
         history=tuple(_parse_attempt(past) for past in plain.get("history", ())),
-        message=restore_message(plain.get("code") or WAITING_CODES.get(message), message),
+        message=restore_message(
+            message, {**plain, "code": plain.get("code") or WAITING_CODES.get(message)}
+        ),
     )
 
 
@@ -272,7 +274,7 @@ def _parse_pause(plain: Mapping[str, Any]) -> Pause:
     return Pause(
         reason=PauseReason(plain["reason"]),
         since=parse_time(plain["since"]),
-        message=restore_message(plain.get("code"), plain.get("message", "")),
+        message=restore_message(plain.get("message", ""), plain),
     )
 
 
@@ -314,7 +316,7 @@ def _parse_preview(plain: Mapping[str, Any]) -> Preview:
 
 
 def _parse_retreat(plain: Mapping[str, Any]) -> PendingRollback:
-    cause = restore_message(plain.get("code"), plain["cause"])
+    cause = restore_message(plain["cause"], plain)
     return PendingRollback(outcome=Outcome(plain["outcome"]), cause=cause)
 
 
@@ -325,7 +327,7 @@ def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
         number=plain["number"],
         revision=revision,
         outcome=Outcome(plain["outcome"]),
-        cause=restore_message(plain.get("code"), plain["cause"]),
+        cause=restore_message(plain["cause"], plain),
         peak_weight=plain["peakWeight"],
         ended_at=parse_time(plain["endedAt"]),
         losses=tuple((one["metric"], float(one["loss"])) for one in plain.get("losses", ())),

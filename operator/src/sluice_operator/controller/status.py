@@ -25,6 +25,7 @@ from sluice_operator.controller.gate_progress import add_waits, measurement_to_d
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.recording import count_recorded_labels
 from sluice_operator.controller.state import ExternalStatus, StallReason
+from sluice_operator.controller.stored_messages import store_params
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.segment_findings import list_findings, list_unjudged_columns
@@ -266,7 +267,7 @@ def _without_none(shown: Mapping[str, Any]) -> Plain:
 
 
 def _code(text: str) -> Plain:
-    return {"code": code} if (code := get_code(text)) else {}
+    return {"code": code, **store_params(text)} if (code := get_code(text)) else {}
 
 
 def _optional(moment: datetime | None) -> str | None:

@@ -31,7 +31,8 @@ def problem_of(test: GateHypotheses, window: Window) -> str:
     A window with a problem is missing data: `update` leaves the evidence as it is.
     """
     if window.error:
-        return Message("SourceError", window.error, detail=window.error)
+        params = {"idle": True} if window.idle else {}
+        return Message("SourceError", window.error, detail=window.error, **params)
     if window.tally is not None:
         return ""
     if test.kind in PAIRED_ONLY:

@@ -7,13 +7,13 @@ from sluice_core.api.server import BASE_PATH, ServerRequest
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_core.phase import Phase
 
+from sluice_operator.message import Message
 from sluice_operator.rollout.concerns import needs_proof
 from sluice_operator.rollout.gates import find_awaited_gates
 from sluice_operator.rollout.status import Status
 
 _SCRAPE_SECONDS = 20
 """How long after its prediction a request usually appears in the metrics."""
-_NO_SERIES = "has received a request"
 _IDLE = timedelta(hours=1)
 
 
@@ -35,9 +35,13 @@ def find_gates_without_requests(spec: Spec, status: Status, now: datetime) -> tu
     if all(one.tally.now < _SCRAPE_SECONDS for one in paired) and status.time_in_step(now) < _IDLE:
         return ()
     awaited = find_awaited_gates(spec, status)
-    # Prometheus may have no series before the first request.
-    idle = (name for name, one in states.items() if not one.error or _NO_SERIES in one.error)
+    idle = (name for name, one in states.items() if _is_idle(one.error))
     return tuple(name for name in idle if name in awaited)
+
+
+def _is_idle(error: str) -> bool:
+    """Return whether a gate has no error, other than one that a first request would end."""
+    return not error or (isinstance(error, Message) and "idle" in error.params)
 
 
 def describe_missing_requests(spec: Spec, status: Status, now: datetime) -> str:

@@ -168,7 +168,8 @@ def _format_overturned(status: Status, found: str) -> Message:
     undo = (
         f"To return to {status.follow_up.baseline}, run `sluice rollout undo {status.deployment}`."
     )
-    return Message(OVERTURNED, f"{lead} {undo} The {found}", detail=found)
+    text = f"{lead} {undo} The {found}"
+    return Message(OVERTURNED, text, detail=found, without_command=f"{lead} The {found}")
 
 
 def _has_gates(spec: Spec, status: Status) -> bool:

@@ -97,7 +97,8 @@ def _combine(question: GateQuery, *windows: Window) -> Window:
     missing = [one for one in windows if one.error and one.error != NO_STABLE_TRAFFIC]
     if not used or (missing and not any(map(_is_alarming, used.values()))):
         away = any(one.away for one in windows)
-        return question.no_data((missing or windows)[0].error, away=away)
+        cause = (missing or windows)[0]
+        return question.no_data(cause.error, away=away, idle=cause.idle)
     if question.metric == Metric.LATENCY_EXCEEDANCE:
         return _choose_latency(cursor, used)
     first, *others = used.values()

@@ -306,9 +306,9 @@ class GateQuery:
     )
     """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
 
-    def no_data(self, error: str, *, away: bool = False) -> "Window":
+    def no_data(self, error: str, *, away: bool = False, idle: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""
-        return Window(gate=self.gate, cursor=self.cursor, error=error, away=away)
+        return Window(gate=self.gate, cursor=self.cursor, error=error, away=away, idle=idle)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -456,6 +456,8 @@ class Window:
     """Why there are no counts. An unavailable source is reported here, not raised."""
     away: bool = False
     """Whether the source itself is unavailable, so that no requests can be counted now."""
+    idle: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether the error may only mean that a revision has not received a request yet."""
 
 
 class Verdict(StrEnum):

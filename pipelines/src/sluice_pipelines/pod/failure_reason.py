@@ -42,6 +42,8 @@ class PodProblem:
     """Whether waiting may help, for example until another Pod ends or a Secret is created."""
     is_permanent: bool = False
     """Whether another attempt at the step would have the same problem."""
+    waiting_reason: str = ""
+    """Why the container is waiting, in the words of Kubernetes, such as `ErrImagePull`."""
 
 
 def has_ended(pod: Pod) -> bool:
@@ -95,6 +97,7 @@ def _explain_waiting(pod: Pod) -> PodProblem | None:
             text=f"{said}; {advice}",
             may_pass=waiting["reason"] not in _FINAL_REASONS,
             is_permanent=waiting["reason"] in _IMAGE_REASONS | _FINAL_REASONS,
+            waiting_reason=waiting["reason"],
         )
     for condition in pod.get("status", {}).get("conditions", ()):
         if condition["type"] == "PodScheduled" and condition["status"] == "False":

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.types import ActionVerb
+from sluice_core.types import ActionVerb, Window
+from sluice_operator.judge.update import problem_of
 from sluice_operator.rollout.batches import describe_missing_requests
 from sluice_operator.rollout.decide import decide
 from sluice_operator.simulation.shadow import ShadowRollout
@@ -88,10 +89,8 @@ def test_pairs_without_requests_are_reported_with_the_batch_policy():
     status = rollout.status
     assert "rollout init model --batch" in describe(status)
     slo = status.gates["slo"]
-    for error, is_idle in (
-        ("check that the revision has received a request", True),
-        ("503", False),
-    ):
+    for is_idle in (True, False):
+        error = problem_of(slo.test, Window(gate="slo", error="no series", idle=is_idle))
         gates = {**status.gates, "slo": replace(slo, error=error)}
         assert bool(describe(replace(status, gates=gates))) == is_idle
     slo = replace(slo, evidence=replace(slo.evidence, samples=1))

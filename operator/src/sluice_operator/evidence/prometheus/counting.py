@@ -27,6 +27,7 @@ from sluice_operator.evidence.prometheus.metric_names import BUCKET, SEPARATOR
 from sluice_operator.evidence.prometheus.queries import CounterQuery, LatencyQuery
 from sluice_operator.evidence.prometheus.response import (
     LabelInterner,
+    NoRequestsError,
     PrometheusAwayError,
     PrometheusError,
 )
@@ -253,7 +254,7 @@ def require_recent_samples(
     metric = history.query.family.metric
     newest = max((group.newest for group in groups), default=None)
     if newest is None:
-        raise PrometheusError(
+        raise NoRequestsError(
             f"Prometheus has no {metric} for {name}; check that the revision has received a request"
             " and is scraped",
             code="MissingSeries",

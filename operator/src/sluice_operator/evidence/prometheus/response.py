@@ -38,6 +38,10 @@ class PrometheusAwayError(PrometheusError):
     """Prometheus is unavailable or started too recently, so nothing can be counted now."""
 
 
+class NoRequestsError(PrometheusError):
+    """A revision has no series, as is usual before its first request."""
+
+
 class LabelInterner:
     """Caches the sorted form of each label set in a response.
 

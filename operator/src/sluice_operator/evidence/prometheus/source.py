@@ -53,6 +53,7 @@ from sluice_operator.evidence.prometheus.queries import (
     build_query,
 )
 from sluice_operator.evidence.prometheus.response import (
+    NoRequestsError,
     PrometheusAwayError,
     PrometheusError,
     is_fraction,
@@ -242,7 +243,8 @@ class PrometheusEvidence:
             known[same] = found
             return self._to_window(question, query, found)
         except (ExternalError, SpecError) as error:
-            return question.no_data(str(error), away=isinstance(error, PrometheusAwayError))
+            away = isinstance(error, PrometheusAwayError)
+            return question.no_data(str(error), away=away, idle=isinstance(error, NoRequestsError))
 
     def _build_query(self, question: GateQuery) -> CounterQuery:
         """Extend `build_query` with automatic edges, chosen once and stored in the cursor."""

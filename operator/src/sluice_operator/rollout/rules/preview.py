@@ -87,14 +87,16 @@ def _format_waiting(spec: Spec, status: Status, seen: Observation) -> Message:
     assert status.candidate is not None
     is_authenticated = spec.access is not None and not spec.access.anonymous
     how = "their token" if is_authenticated else "x-sluice-user, which is not authenticated"
-    remedy = f"Sign off with `sluice approve {status.deployment} --role tester --reason TEXT`"
+    name, params = status.candidate.name, {}
+    access = f"Only testers reach {name}, identified by {how}."
     if seen.sign_off is not None and seen.sign_off.problem:
         remedy = f"They cannot sign off: {seen.sign_off.problem}"
     elif seen.sign_off is not None and seen.sign_off.approved_by:
         remedy = "The policy requires a further sign-off; see the condition Approved"
-    name = status.candidate.name
-    text = f"Only testers reach {name}, identified by {how}. {remedy}"
-    return Message("WaitingForSignOff", text, revision=name)
+    else:
+        remedy = f"Sign off with `sluice approve {status.deployment} --role tester --reason TEXT`"
+        params = {"without_command": access}
+    return Message("WaitingForSignOff", f"{access} {remedy}", revision=name, **params)
 
 
 def _close(spec: Spec, status: Status, preview: Preview, seen: Observation) -> RuleResult:

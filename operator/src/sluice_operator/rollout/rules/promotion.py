@@ -8,7 +8,7 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation
 
-from sluice_operator.message import Message
+from sluice_operator.message import Message, message_to_dict
 from sluice_operator.rollout.follow_up import start_follow_up
 from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.interface_changes import find_unaccepted
@@ -73,7 +73,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         history=add_to_history(status, seen.now, Outcome.PROMOTED, cause, spec),
     )
     checks = _format_checks(spec, status, seen)
-    message = Message("Promoted", f"{result}; {checks}", revision=candidate.name)
+    message = Message("Promoted", f"{result}; {checks}", revision=candidate.name, checks=checks)
     return with_event(over, seen.now, "Promoted", message)
 
 
@@ -103,8 +103,9 @@ def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
             f"Gate {harm.name} has proven harm, but the previous server {url} is unavailable; start"
             " it to roll back, or set rollback.bake to 0s to keep this version"
         )
-        message = Message("RevisionUnavailable", text, detail=url)
-        if status.message == text:
+        message = Message("RevisionUnavailable", text, gate=harm.name, detail=url)
+        said = status.message
+        if isinstance(said, Message) and message_to_dict(said) == message_to_dict(message):
             return stay(status, message)
         return with_event(status, seen.now, "GateHarm", message, warning=True)
     if left > timedelta(0):

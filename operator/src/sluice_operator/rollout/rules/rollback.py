@@ -35,9 +35,6 @@ UNREADY_LIMIT = timedelta(seconds=10)
 MAX_REJECTED = 50
 """Number of rejected revisions to keep, which limits the size of the status."""
 
-LATEST_FAILURE = "Its latest failure: "
-"""Precedes a relay's report in the cause of a rollback."""
-
 _REJECTING = frozenset({Outcome.ROLLED_BACK, Outcome.UNDONE})
 
 
@@ -108,7 +105,8 @@ def _add_problem(cause: str, status: Status, seen: Observation) -> str:
     problem = seen.serving.problems.get(status.judged_revision.name)
     if not (problem and isinstance(cause, Message)):
         return cause
-    return Message(cause.code, f"{cause}. {LATEST_FAILURE}{problem}", **cause.params)
+    failure = f"Its latest failure: {problem}"
+    return Message(cause.code, f"{cause}. {failure}", **cause.params, server_failure=failure)
 
 
 def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:

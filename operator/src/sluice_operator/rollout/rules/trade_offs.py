@@ -7,7 +7,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import Observation
 
 from sluice_operator.judge.pair_evidence import Concern
-from sluice_operator.message import Message
+from sluice_operator.message import Message, message_to_dict
 from sluice_operator.rollout.concerns import (
     Concerns,
     find_concerns,
@@ -44,9 +44,18 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
     message = Message(wanted.value, text, detail=found)
     if status.pause is None or reason is not wanted:
         return pause_rollout(status, seen.now, wanted, message)
-    if any(f"gate {gate} " not in status.pause.message for gate in concerns):
+    if not all(_names_gate(status.pause.message, gate) for gate in concerns):
         status = replace(status, pause=replace(status.pause, message=message))
     return stay(status, message)
+
+
+def _names_gate(message: str, gate: str) -> bool:
+    """Return whether the message of a pause has the concern of a gate."""
+    params = message_to_dict(message)["params"] if isinstance(message, Message) else {}
+    if "detail" in params:
+        return gate in params["detail"]["params"]["gates"]
+    # A restart leaves only the text. Replays of released versions depend on this exact test.
+    return f"gate {gate} " in message
 
 
 def _find_pausing(spec: Spec, status: Status, seen: Observation) -> Concerns:

@@ -6,7 +6,7 @@ from pydantic import Field
 
 from sluice_core.api.base import ApiModel, ObjectMeta, StatusModel
 from sluice_core.api.scalars import Name
-from sluice_core.api.status import Count, Instant, Line, Percent, Text, Word
+from sluice_core.api.status import Count, Instant, Line, MessageParams, Percent, Text, Word
 
 MAX_ROWS = 16
 """Maximum table rows per decision, so that 200 decisions fit into one object."""
@@ -171,6 +171,8 @@ class DecisionEntry(StatusModel):
     """Explanation of the decision."""
     code: Word = ""
     """Stable identifier of `message`."""
+    params: MessageParams | None = None
+    """Parts of `message`."""
     phase: Word = ""
     """Phase after the decision."""
     step: Count = 0
@@ -233,6 +235,8 @@ class RunStatus(StatusModel):
     """Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn. Empty while in progress."""
     cause: Text = ""
     """Reason for the outcome."""
+    params: MessageParams | None = None
+    """Parts of `cause`."""
     peak_weight: Percent = 0
     """Highest weight that the candidate had."""
     started_at: Instant | None = None

@@ -31,6 +31,19 @@ Count = Annotated[int, Field(ge=0)]
 Percent = Annotated[int, Field(ge=0, le=100)]
 
 
+class MessageParams(StatusModel):
+    """The parts of a message that tools use separately. Most messages have none."""
+
+    gate: Word = ""
+    """The gate that the message is about."""
+    checks: Text = ""
+    """What was and was not checked before a promotion."""
+    server_failure: Text = ""
+    """The latest failure of your own server before its rollback."""
+    without_command: Text = ""
+    """The message without the command that it suggests."""
+
+
 class RevisionStatus(StatusModel):
     """One immutable version of the model."""
 
@@ -124,6 +137,8 @@ class PauseStatus(StatusModel):
     """How the pause can end."""
     code: Word = ""
     """Stable identifier of `message`."""
+    params: MessageParams | None = None
+    """Parts of `message`."""
 
 
 class InterruptionStatus(StatusModel):
@@ -150,6 +165,8 @@ class RollbackStatus(StatusModel):
     """Reason for the rollback."""
     code: Word = ""
     """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
+    params: MessageParams | None = None
+    """Parts of `cause`."""
 
 
 MAX_BACKTEST_NOTES = 12
@@ -352,6 +369,8 @@ class AttemptStatus(StatusModel):
     """Reason for the outcome."""
     code: Word = ""
     """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
+    params: MessageParams | None = None
+    """Parts of `cause`."""
     peak_weight: Percent = 0
     """Highest weight that the candidate had."""
     ended_at: Instant | None = None
@@ -704,6 +723,8 @@ class ModelDeploymentStatus(StatusModel):
     code: Word = ""
     """Stable identifier of the last decision, such as `WaitingForGates`. Scripts should use it
     instead of `message`, whose wording can change between releases."""
+    params: MessageParams | None = None
+    """Parts of the last decision's message."""
     since: Instant | None = None
     """When the phase began."""
     stable: RevisionStatus | None = None

@@ -16,7 +16,7 @@ from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
 from sluice_package.subjects import spell_subject
 
-from sluice.services.erasure.receipt import NOT_SEARCHED, Erasure, Removal, describe_spelling
+from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
 from sluice.services.erasure.redaction import hide_subjects
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
@@ -67,6 +67,7 @@ def find_learners(erasure: Erasure) -> Removal | None:
             *(hide_subjects(one, erasure) for one in inventory.gaps),
             *_describe_unknown(unknown, datasets, bool(models)),
         ),
+        lacks_index=bool(unknown),
         affected=(*sources, *(_describe_model(m, inventory) for m in models)),
     )
 
@@ -137,7 +138,7 @@ def _describe_unknown(uris: Sequence[str], datasets: _Datasets, has_models: bool
         has_other_key = any(one.dataset not in datasets.searched for one in datasets.headers)
         reason = f" that {KEY_VARIABLE} opens" if has_other_key else ""
         yield (
-            f"{NOT_SEARCHED} for {', '.join(uris[:_MAX_NAMED])}{more}, because there is no"
+            f"not searched for {', '.join(uris[:_MAX_NAMED])}{more}, because there is no"
             f" subject index{reason}"
         )
 

@@ -216,6 +216,7 @@ def _describe(name: str, removal: Removal | None) -> StoreReceipt:
         problem=removal.problem,
         gaps=removal.gaps,
         notes=removal.notes,
+        lacks_index=removal.lacks_index,
         affected=removal.affected,
     )
 

@@ -5,14 +5,11 @@ from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from sluice_ledger.erasure import ErasureList
 
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
-
-NOT_SEARCHED: Final = "not searched"
-"""Starts a note about data that has no subject index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +41,8 @@ class Removal:
     gaps: tuple[str, ...] = ()
     """What was left out, although nothing failed. This makes the receipt partial."""
     notes: tuple[str, ...] = ()
+    lacks_index: bool = False
+    """Whether a note names models that were not searched, because they have no subject index."""
     affected: tuple[str, ...] = ()
     """The datasets and models that learned from the subjects."""
 
@@ -74,18 +73,20 @@ class StoreReceipt:
     """What was left out, although nothing failed."""
     notes: tuple[str, ...] = ()
     affected: tuple[str, ...] = ()
+    lacks_index: bool = False
+    """Whether a note names models that were not searched, because they have no subject index."""
 
     @property
     def is_searched(self) -> bool:
         """Whether no part of the store was left out."""
-        return not (self.gaps or any(one.startswith(NOT_SEARCHED) for one in self.notes))
+        return not (self.gaps or self.lacks_index)
 
     @property
     def summary(self) -> str:
         """The counts as text."""
         counts = ", ".join(f"{key.replace('_', ' ')}: {n:,}" for key, n in self.counts.items())
         nothing = "nothing to erase" if self.is_present else "not in use"
-        nothing = nothing if self.is_searched else f"{NOT_SEARCHED}, wholly or in part"
+        nothing = nothing if self.is_searched else "not searched, wholly or in part"
         nothing = "left out, wholly or in part" if self.gaps else nothing
         return counts or ("incomplete" if self.problem else nothing)
 

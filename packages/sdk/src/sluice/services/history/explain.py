@@ -99,7 +99,7 @@ def decisions_to_dict(
     return {
         "name": record.name,
         "attempt": record.attempt,
-        "outcome": asdict(find_outcome(record.replay, record.attempt, record.later_events)),
+        "outcome": find_outcome(record.replay, record.attempt, record.later_events).to_dict(),
         "notes": list(record.notes),
         "decisions": [explain_decision(record, one) for one in decisions],
     }

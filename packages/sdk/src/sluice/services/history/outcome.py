@@ -1,6 +1,5 @@
 """Summarizes an attempt's outcome in the sentence that opens every explanation."""
 
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import dropwhile
@@ -12,6 +11,7 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
+from sluice_operator.controller.stored_messages import get_param
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     format_figures,
@@ -30,8 +30,6 @@ from sluice.services.rollouts.hypotheses import describe_harm, describe_segment_
 from sluice.services.rollouts.log_only import describe_log_ending
 from sluice.services.rollouts.verdict_wording import describe_goal
 
-_UNDO_ADVICE = re.compile(r"\. To return to [^`]*`[^`]*`")
-"""It may no longer apply when a record is read."""
 ENDINGS: dict[str, str] = {
     Outcome.ROLLED_BACK: "was rolled back",
     Outcome.UNDONE: "was rolled back after its promotion",
@@ -52,7 +50,19 @@ class AttemptOutcome:
     """The URI of the stable model, or empty if the candidate is the first model."""
     gate: str
     """The deciding gate; empty if no gate decided."""
-    sentence: str
+    lead: str
+    reason: str
+    """Why the attempt ended or is waiting; empty for the first model."""
+
+    @property
+    def sentence(self) -> str:
+        """The outcome with its reason."""
+        return f"{self.lead}: {self.reason}." if self.reason else f"{self.lead}."
+
+    def to_dict(self) -> dict[str, str]:
+        """Return the outcome as JSON values."""
+        names = ("result", "candidate", "stable", "gate", "sentence")
+        return {name: getattr(self, name) for name in names}
 
 
 def find_outcome(
@@ -67,31 +77,31 @@ def find_outcome(
     baseline = status.baseline_revision
     candidate = judged.uri if judged else ""
     stable = baseline.uri if baseline and baseline != judged else ""
-    gate = None
+    gate, reason = None, ""
     if ended is None:
         beside = f" beside {stable}" if stable else ""
-        sentence = f"{candidate} has no outcome yet{beside}: {_describe_wait(spec, last)}"
+        lead, reason = f"{candidate} has no outcome yet{beside}", _describe_wait(spec, last)
     elif ended.outcome is not Outcome.PROMOTED:
         gate = find_harmful_gate(spec, status) if get_code(ended.cause) == "GateHarm" else None
         reason = _describe_harm(gate, status) if gate else ended.cause
-        sentence = f"{candidate} {ENDINGS[ended.outcome]} and {stable} stays: {reason}"
+        lead = f"{candidate} {ENDINGS[ended.outcome]} and {stable} stays"
     elif stable:
         gate, reason = _describe_promotion(spec, status, replay)
-        sentence = f"{candidate} was promoted and replaced {stable}: {reason}"
+        lead = f"{candidate} was promoted and replaced {stable}"
         events = ((event.reason, event.message) for one in replay for event in one.decision.events)
         if finding := find_overturned((*events, *later_events)):
-            sentence += f". {finding}"
+            reason += f". {finding}"
     else:
-        sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"
+        lead = f"{candidate} was promoted as the first model, with nothing to compare it with"
     if ended and spec.is_external:
         lead = describe_log_ending(format_model(candidate), ended.outcome, format_model(stable))
-        sentence = ": ".join((lead, *sentence.split(": ", 1)[1:]))
     return AttemptOutcome(
         result=ended.outcome.value if ended else last.shown_phase,
         candidate=hide_passwords(candidate),
         stable=hide_passwords(stable),
         gate=gate.name if gate else "",
-        sentence=hide_passwords(f"{sentence}."),
+        lead=hide_passwords(lead),
+        reason=hide_passwords(reason),
     )
 
 
@@ -138,7 +148,8 @@ def find_overturned(events: Iterable[tuple[str, str]]) -> str:
     # Findings before the promotion are about the model that it replaced.
     for reason, message in dropwhile(lambda event: event[0] != "Promoted", events):
         if reason == OVERTURNED:
-            finding = _UNDO_ADVICE.sub("", message)
+            # The command may no longer apply when a record is read.
+            finding = get_param(message, "without_command") or str(message)
         elif reason == "VerdictRestored":
             finding = ""
         elif reason == "Accepted" and finding:

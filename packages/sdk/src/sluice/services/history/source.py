@@ -10,6 +10,7 @@ import yaml
 from sluice_core.errors import SpecError
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.status import parse_time
+from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
@@ -106,7 +107,7 @@ def _list_later_events(
     replay: Sequence[ReplayedDecision], decisions: Sequence[Plain]
 ) -> list[tuple[str, str]]:
     later = (one for one in decisions if parse_time(one["at"]) > replay[-1].seen.now)
-    return [(one.get("reason", ""), one.get("message", "")) for one in later]
+    return [(one.get("reason", ""), restore_message(one.get("message", ""), one)) for one in later]
 
 
 def _read_runs(path: Path) -> list[Plain]:

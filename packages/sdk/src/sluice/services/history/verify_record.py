@@ -95,7 +95,7 @@ def _compare(shown: Any, made: Any, path: str) -> Iterator[str]:
         yield f"{path}: the record shows {shown!r}, but replaying its journal gives {made!r}"
 
 
-_TEXTS = frozenset({"message", "error"})
+_TEXTS = frozenset({"message", "params", "error"})
 _NOT_IN_JOURNAL = frozenset({"source", "action"})
 """The evidence source and the user's action, which only the operator knows."""
 

@@ -1,6 +1,6 @@
 """The sentence at the top of a rollout: what is serving, and what the rollout is waiting for."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -9,6 +9,7 @@ from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.phase import DEGRADED, Phase
 from sluice_core.types import Revision
 from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_operator.controller.stored_messages import get_param
 from sluice_operator.message import get_code
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 from sluice_ui.formats import capitalize
@@ -18,7 +19,6 @@ from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
-from sluice.services.rollouts.preview import SIGN_OFF
 from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
 from sluice.services.rollouts.view import (
     RolloutView,
@@ -52,30 +52,31 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
         title = describe_log_ending(
             model, outcome, "" if record.is_first_model else stable or "its baseline"
         )
-        cause, statistics = _explain_cause(record.overturned or record.ending["cause"], tiles)
+        cause, statistics = _explain_cause(record.overturned or record.ending["cause"], tiles, {})
         tone = "good" if outcome == "Promoted" and not record.overturned else "warn"
         return Headline(tone, f"{capitalize(title)}.", [capitalize(cause)], statistics)
     if outcome == "Promoted":
         replaced = f"and replaced {stable or 'the stable model'}"
         replaced = "as the first model" if record.is_first_model else replaced
         reports = [one.message for one in record.decisions if one.reason == "Promoted"]
-        details = [capitalize(one.partition("; ")[2]) for one in reports]
+        details = [capitalize(get_param(one, "checks")) for one in reports]
         if finding := add_model_names(record.overturned, record.models):
             return Headline("warn", f"{model} was promoted {replaced}.", [finding])
         return Headline("good", f"{model} was promoted {replaced}.", details)
-    cause, statistics = _explain_cause(
-        add_model_names(record.ending["cause"], record.models), tiles
-    )
+    cause, statistics = _explain_cause(record.ending["cause"], tiles, record.models)
     title = f"{model} {ENDINGS.get(outcome, 'ended')}."
     if outcome not in FAILURES:
         return Headline("plain", title, [cause], statistics)
     return Headline("bad", title, [cause, describe_exposure(record.ending)], statistics)
 
 
-def _explain_cause(cause: str, tiles: Sequence[GateTile]) -> tuple[str, str]:
+def _explain_cause(
+    cause: str, tiles: Sequence[GateTile], models: Mapping[str, str]
+) -> tuple[str, str]:
     """Return the cause of a rollback in plain words, and a gate's statistics if there are any."""
+    gate, cause = get_param(cause, "gate"), add_model_names(cause, models)
     for one in tiles:
-        if one.is_deciding and cause.startswith(f"Gate {one.line.name}:"):
+        if one.is_deciding and one.line.name == gate:
             basis = " in a backtest" if one.status.get("fromBacktest") else ""
             text = f"Gate “{one.line.name}” proved harm{basis}. {one.sentence}"
             return text, hide_passwords(cause)
@@ -138,7 +139,8 @@ def _describe_trial(
         tone, title = "warn", f"{model} is waiting for approval at step {status.step + 1}."
     elif get_code(status.message) == "WaitingForSignOff":
         tone, title = "warn", f"{model} is waiting for a tester's sign-off."
-        message = message.partition(SIGN_OFF)[0]  # the page has a button
+        brief = get_param(status.message, "without_command")  # the page has a button
+        message = name_models(view, brief) or message
     elif status.going_back:
         title = f"Going back to {model}."
     elif status.phase is Phase.PREPARING:
@@ -166,7 +168,7 @@ def _describe_other(
     message, traffic = name_models(view, view["message"]), _describe_traffic(view, status)
     candidate = _name(view, status.candidate)
     if status.retreat is not None and status.phase is Phase.ROLLING_BACK:
-        cause, statistics = _explain_cause(name_models(view, status.retreat.cause), tiles)
+        cause, statistics = _explain_cause(status.retreat.cause, tiles, view["modelNames"])
         return Headline("bad", f"{candidate} is being rolled back. {traffic}", [cause], statistics)
     if overturned := describe_overturned(view):
         title = f"Late labels contradict the promotion of {_name(view, status.stable)}."

@@ -17,6 +17,7 @@ from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.controller.monitor_states import MONITOR_OK
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.rollout.gates import find_awaited_gates
 from sluice_operator.rollout.status import Status
 from sluice_ui.charts import Chart
@@ -250,7 +251,9 @@ def _read_attempt(
     is_missing = number and not record.candidate and not record.notes
     record.models |= view["modelNames"]
     for past in (one for one in view.get("history", ()) if one["attempt"] == number):
-        record.candidate, record.ending = past["revision"], past
+        stored = next(one for one in body["status"]["history"] if one["number"] == number)
+        record.candidate = past["revision"]
+        record.ending = past | {"cause": restore_message(past["cause"], stored)}
     if is_missing and (record.ending or number < latest):
         record.notes.append(
             f"Attempt {number} has no record. `spec.revisionHistoryLimit` sets how many are kept."

@@ -19,6 +19,7 @@ from sluice_operator.controller.reconcile_result import ReconcileResult, decisio
 from sluice_operator.controller.recorder import page_name
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.controller.status import parse_time
+from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import GateState
@@ -61,7 +62,7 @@ class RecordedDecision:
         return cls(
             at=parse_time(entry["at"]),
             reason=entry.get("reason", ""),
-            message=entry.get("message", ""),
+            message=restore_message(entry.get("message", ""), entry),
             phase=entry.get("phase", ""),
             step=int(entry.get("step", 0)),
             weight=int(entry.get("weight", 0)),
@@ -134,7 +135,8 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
     record.candidate, record.stable = spec.get("revision", ""), spec.get("stable", "")
     record.models = {record.candidate: spec.get("model") or spec.get("uri", "")}
     if status.get("outcome"):
-        record.ending = {key: status.get(key, "") for key in ("outcome", "cause", "endedAt")}
+        record.ending = {key: status.get(key, "") for key in ("outcome", "endedAt")}
+        record.ending["cause"] = restore_message(status.get("cause", ""), status)
     with _note_damage(record, "The list of decisions"):
         _add_decisions(record, status.get("decisions", ()))
     if omitted := status.get("omitted"):

@@ -7,6 +7,7 @@ from sluice_package.atomic_write import write_text_atomically
 from sluice_ui.formats import capitalize
 
 from sluice.services.history.explain import NumberedDecision, decisions_to_dict
+from sluice.services.history.outcome import find_outcome
 from sluice.services.history.source import ReplayedAttempt
 from sluice.services.messages.templates import render_report
 from sluice.services.rollout_page.headline import Headline, describe_ending
@@ -20,11 +21,12 @@ def write_report(
     """Write the page."""
     page = build_attempt_page(build_record(record.name, record.attempt, record.replay))
     explanation, ending = decisions_to_dict(record, decisions), describe_ending(page.record, ())
-    title, _, reason = explanation["outcome"]["sentence"].partition(": ")
+    outcome = find_outcome(record.replay, record.attempt, record.later_events)
+    reason = capitalize(outcome.reason and f"{outcome.reason}.")
     text = render_report(
         "rollout/report.html",
         page=page,
-        headline=Headline(ending.tone, f"{title.removesuffix('.')}.", [capitalize(reason)]),
+        headline=Headline(ending.tone, f"{outcome.lead}.", [reason]),
         explanation=explanation,
         count=len(record.replay),
         equal=not any(record.mismatched),

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from sluice_core.phase import Outcome
+from sluice_operator.controller.stored_messages import get_param, restore_message
 
 from sluice.services.rollouts.phrases import CAUSES, HARMS
 
@@ -12,7 +13,7 @@ def describe_reason(ending: Mapping[str, Any], status: Mapping[str, Any]) -> str
     """Return the words that follow "was rolled back", or "" if the cause has no short form."""
     if ending.get("code") != "GateHarm":
         return CAUSES.get(ending.get("code", ""), "")
-    gate = ending["cause"].partition(":")[0].removeprefix("Gate ")
+    gate = get_param(restore_message(ending["cause"], ending), "gate")
     is_latest = ending.get("number") in {None, status.get("attempt")}
     gates = status.get("gates", ()) if is_latest else ()
     metric = next((one["metric"] for one in gates if one["name"] == gate), "")

@@ -11,7 +11,7 @@ from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels, suspects_harm
 from sluice.services.rollouts.log_only import advise_on_logs
-from sluice.services.rollouts.preview import SIGN_OFF
+from sluice.services.rollouts.preview import describe_sign_off
 from sluice.services.rollouts.routes import BATCH
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
 from sluice.services.rollouts.view import (
@@ -130,7 +130,7 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if view.get("governance", {}).get("waiting"):
         rejected = NextAction("apply another model. For the approvers' reasons", review.words)
         yield rejected if is_rejected(view) else review
-    if status.get("code") == "WaitingForSignOff" and SIGN_OFF in status["message"]:
+    if describe_sign_off(status):
         words = ("approve", name, "--role", "tester", "--reason", "TEXT")
         yield NextAction("try the candidate, and then sign off", words)
     phase = view["phase"] if snapshot.is_settled else ""

@@ -3,10 +3,17 @@
 from typing import Final
 
 from sluice_kube.resources import Object
+from sluice_operator.controller.stored_messages import get_param, restore_message
 
-SIGN_OFF: Final = " Sign off with"
-"""Starts the command in the operator's message. Screens show it as their main action instead."""
 _MAX_NAMED: Final = 5
+
+
+def describe_sign_off(status: Object) -> str:
+    """Return the message without its command if testers can sign off now, or else ""."""
+    if status.get("code") != "WaitingForSignOff":
+        return ""
+    message = restore_message(status.get("decided") or status["message"], status)
+    return get_param(message, "without_command")
 
 
 def describe_preview(body: Object) -> str:

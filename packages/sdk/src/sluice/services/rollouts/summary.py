@@ -10,7 +10,6 @@ from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
-from sluice_operator.rollout.rules.rollback import LATEST_FAILURE
 
 from sluice.services.installation.base_url import describe_base_url
 from sluice.services.rollouts.gate_line import (
@@ -22,7 +21,7 @@ from sluice.services.rollouts.gate_line import (
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_logs
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS, PAUSES
-from sluice.services.rollouts.preview import SIGN_OFF, describe_preview
+from sluice.services.rollouts.preview import describe_preview, describe_sign_off
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     STOPPED,
@@ -189,8 +188,8 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         has_waits = any("wait" in one for one in status.get("gates", ()))
         is_from_older_operator = status.get("code") == "WaitingForGates" and not has_waits
         if status.get("code") not in _REPLACED or is_from_older_operator:
-            message = status.get("decided") or status["message"]
-            yield name_models(snapshot.view, message.partition(SIGN_OFF)[0])
+            message = describe_sign_off(status) or status.get("decided") or status["message"]
+            yield name_models(snapshot.view, message)
         yield describe_preview(body)
 
 
@@ -252,8 +251,8 @@ def _describe_ending(
         yield f"{model} {verb}{cause}."
         if code not in _REPLACED:
             yield name_models(snapshot.view, ending["cause"])
-        elif problem := ending["cause"].partition(LATEST_FAILURE)[2]:
-            yield LATEST_FAILURE + problem
+        elif failure := ending.get("params", {}).get("serverFailure"):
+            yield failure
     yield describe_exposure(ending["peakWeight"])
 
 

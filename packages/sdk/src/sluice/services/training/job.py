@@ -212,7 +212,8 @@ class TrainingJob:
         else:
             problem = find_problem(pod)
             reason = problem.text if problem else ""
-            is_final = reason.partition(":")[0] in PULL_ERRORS and is_pull_hopeless(reason)
+            is_pull = problem is not None and problem.waiting_reason in PULL_ERRORS
+            is_final = is_pull and is_pull_hopeless(reason)
         if reason and (is_final or waited > self.timeouts.stuck):
             self.api.force_delete(JOB, self.namespace, self.name)
             raise PipelineError(
