@@ -2,8 +2,10 @@
 
 import numpy as np
 import pytest
+from sluice_core.api.server import Server
 from sluice_kube.resources import INCIDENT
 from sluice_monitor.controller import ControllerSettings, MonitorController
+from sluice_monitor.terms import choose_terms
 from support.log_only import open_site
 
 pytestmark = pytest.mark.slow
@@ -36,6 +38,10 @@ def test_lower_accuracy_and_silence_open_incidents(site):
 
     assert found == {"Decay"}
     assert "Silence" in check(site, 60, times=20)
+    incidents = str(site.home.objects.list(INCIDENT, "default"))
+    terms = choose_terms(Server(version="1"))
+    assert terms.on_holdout in incidents
+    assert terms.cannot_reach in incidents
 
 
 def test_shifted_predictions_of_a_regression_open_an_incident(site):

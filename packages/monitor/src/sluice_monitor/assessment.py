@@ -23,6 +23,7 @@ from sluice_monitor.performance.check import report_performance
 from sluice_monitor.performance.kpi import report_kpis
 from sluice_monitor.silence import judge_silence
 from sluice_monitor.state import MonitorState
+from sluice_monitor.terms import Terms
 
 PLOTTED_COLUMNS: Final = 8
 """The number of inputs whose bins are included in the status."""
@@ -62,10 +63,10 @@ class Assessment:
 
 
 def assess_data(
-    state: MonitorState, reference: Reference, drift: DriftReport, spec: Monitor
+    state: MonitorState, reference: Reference, drift: DriftReport, spec: Monitor, terms: Terms
 ) -> Assessment:
     """Return the assessment of the rows, labels and events."""
-    performance = report_performance(state.performance, reference, spec)
+    performance = report_performance(state.performance, reference, spec, terms)
     decline, kpis = report_kpis(state.kpis, spec)
     no_bins = dict.fromkeys(("bins", "expected", "observed"), ())
     listed = (one.model_copy(update=no_bins) for one in drift.inputs[PLOTTED_COLUMNS:MAX_COLUMNS])
@@ -91,13 +92,19 @@ def assess_unknown(reason: str, message: str) -> Assessment:
     return Assessment(findings=tuple(findings))
 
 
-def assess_time(found: Assessment, state: MonitorState, spec: Monitor, now: datetime) -> Assessment:
+def assess_time(
+    found: Assessment, state: MonitorState, spec: Monitor, now: datetime, terms: Terms
+) -> Assessment:
     """Add the findings for silence and model age.
 
     Row-based signals without an alarm become unknown if the rows are old or incomplete.
     """
-    silence = judge_silence(state.pauses, spec)
-    doubt = (silence.reason, "No recent rows") if silence.alarm else _find_doubt(found, state, now)
+    silence = judge_silence(state.pauses, spec, terms)
+    doubt = (
+        (silence.reason, "No recent rows")
+        if silence.alarm
+        else _find_doubt(found, state, now, terms)
+    )
     findings = (
         Finding(signal=one.signal, alarm=None, reason=doubt[0], message=doubt[1])
         if doubt and not one.alarm and one.signal in _OF_ROWS
@@ -108,7 +115,9 @@ def assess_time(found: Assessment, state: MonitorState, spec: Monitor, now: date
     return replace(found, findings=(*findings, silence, _judge_age(state.since, spec.max_age, now)))
 
 
-def _find_doubt(found: Assessment, state: MonitorState, now: datetime) -> tuple[str, str] | None:
+def _find_doubt(
+    found: Assessment, state: MonitorState, now: datetime, terms: Terms
+) -> tuple[str, str] | None:
     if abs(now.timestamp() - state.unreadable_at) < UNREADABLE_SECONDS:
         return "UnreadableSummary", (
             "Some traffic summaries do not match the model's profile; run the same version of"
@@ -116,7 +125,7 @@ def _find_doubt(found: Assessment, state: MonitorState, now: datetime) -> tuple[
         )
     refused = (one for one in found.alarms if one.signal is Signal.REFUSED_ROWS)
     if any(one.causes["rows"] > 1 / 2 for one in refused):
-        return "RowsRefused", "Most rows are rejected as invalid, so they cannot be checked"
+        return "RowsRefused", f"Most rows {terms.are_rejected}, so they cannot be checked"
     return None
 
 

@@ -16,7 +16,6 @@ from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
 from sluice_monitor.drift_message import (
-    CYCLE_ADVICE,
     format_change,
     format_drift,
     format_names,
@@ -25,6 +24,7 @@ from sluice_monitor.drift_message import (
 from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
 from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
+from sluice_monitor.terms import PACKAGE, Terms
 
 INPUT_SHARE: Final = 0.4
 ANSWER_SHARE: Final = 0.1
@@ -80,8 +80,8 @@ class DriftReport:
 class DriftChecker:
     """The drift tests of one model, which share the false alarm budget of its spec."""
 
-    def __init__(self, reference: Reference, spec: Monitor) -> None:
-        self._reference, self._spec = reference, spec
+    def __init__(self, reference: Reference, spec: Monitor, terms: Terms = PACKAGE) -> None:
+        self._reference, self._spec, self._terms = reference, spec, terms
         budget, variation = spec.false_alarms_per_month, reference.variation
         answer_swings = {name: _widen(swings) for name, swings in variation.answers.items()}
         parts = (
@@ -207,7 +207,7 @@ class DriftChecker:
             change=round(change.size, 4),
             importance=round(importance, 4) if is_input else 0,
             message=format_change(
-                change, "in training" if is_input else "on the hold-out", examples
+                change, self._terms.in_training if is_input else self._terms.on_holdout, examples
             ),
             bins=bins.names,
             expected=change.baseline.round(4).tolist(),
@@ -227,7 +227,7 @@ class DriftChecker:
             message = f"The model package has no profile of its {what}; retrain the model"
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
         if not described:
-            return _wait_for_rows(signal)
+            return _wait_for_rows(signal, self._terms)
         if all(map(self._is_warming_up, state.columns[part].values())):
             message = "Learning the usual traffic patterns; drift alarms start after monitor.warmUp"
             return Finding(signal=signal, alarm=None, reason="WarmingUp", message=message)
@@ -245,7 +245,7 @@ class DriftChecker:
         if drifted:
             swings = state.columns[Part.INPUTS][drifted[0].name].cycles.usual.any()
             if swings and not self._reference.variation.inputs:
-                note += f"; this may be a normal cycle{CYCLE_ADVICE}"
+                note += f"; this may be a normal cycle: {self._terms.cycle_advice}"
             weight = sum(one.importance for one in drifted)
             matters = f"; drifted inputs have {weight:.0%} of the model's feature importance"
             found = judge_drifted_inputs(drifted)
@@ -292,12 +292,12 @@ class DriftChecker:
         signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
         change = self._tests[Part.REFUSED][""].describe(column)
         if change is None:
-            return _wait_for_rows(signal)
+            return _wait_for_rows(signal, self._terms)
         return Finding(
             signal=signal,
             alarm=bool(column.alarm),
             reason="Refused" if column.alarm else "Answered",
-            message=format_refusals(change, state.refused_columns),
+            message=format_refusals(change, state.refused_columns, self._terms),
             causes={"rows": change.size} if column.alarm else {},
         )
 
@@ -341,8 +341,8 @@ def _widen(swings: Swings) -> Swings:
     return tuple(map(tuple, np.add(swings, swings[-1]).tolist()))
 
 
-def _wait_for_rows(signal: Signal) -> Finding:
-    message = f"Not enough data yet: at least {MIN_ROWS} rows are needed"
+def _wait_for_rows(signal: Signal, terms: Terms) -> Finding:
+    message = f"Not enough data yet: at least {MIN_ROWS} {terms.rows_needed}"
     return Finding(signal=signal, alarm=None, reason="TooFewRows", message=message)
 
 

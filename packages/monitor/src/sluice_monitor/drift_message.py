@@ -8,12 +8,9 @@ from sluice_package.bins import MISSING
 from sluice_package.shares import NEW_CATEGORIES
 
 from sluice_monitor.column_drift import Change
+from sluice_monitor.terms import Terms
 
 MAX_NAMES: Final = 3
-REJECTED = "were rejected for violating the model's input schema"
-CYCLE_ADVICE = (
-    ": set `time` in sluice.yaml and retrain, so that the package records its usual variation"
-)
 
 
 def format_change(change: Change, where: str, new_categories: Mapping[str, int]) -> str:
@@ -32,12 +29,12 @@ def format_drift(drifted: Sequence[ColumnStatus]) -> str:
     return f"{first.name} has drifted: {first.message}{also}"
 
 
-def format_refusals(change: Change, columns: Mapping[str, int]) -> str:
+def format_refusals(change: Change, columns: Mapping[str, int], terms: Terms) -> str:
     """Describe how many rows were rejected, and because of which columns."""
     refused = int(change.counts[MISSING])
     names = format_names(sorted(columns, key=lambda name: -columns[name]))
     cause = f", most recently in {names}" if refused and names else ""
-    return f"{refused:,} of {change.rows:,} rows {REJECTED}{cause}"
+    return f"{refused:,} of {change.rows:,} rows {terms.were_rejected}{cause}"
 
 
 def format_names(names: Sequence[str]) -> str:

@@ -7,7 +7,6 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.server import Server
 
 from sluice_monitor.assessment import Assessment
-from sluice_monitor.drift_message import CYCLE_ADVICE, REJECTED
 from sluice_monitor.finding import Finding
 from sluice_monitor.logged import BASELINE_ROWS
 
@@ -20,43 +19,26 @@ _MESSAGES: Final = {
     "NoHoldout": f"The error is measured, but has no baseline; to add one, {_DRAFT}",
     "NoCalibration": "This needs the hold-out predictions of a model package",
 }
-_PHRASES: Final = {
-    REJECTED: "do not match model.sample",
-    CYCLE_ADVICE: ": extend monitor.warmUp, or add the input to monitor.ignoreColumns",
-    "are rejected as invalid": "do not match model.sample",
-    " in training)": " in the sample)",
-    " on the hold-out": " in the sample",
-    "hold-out rows": "sample rows",
-    "the model package": "the sample",
-}
-_LOG_PHRASES: Final = {
-    "the model servers cannot reach": "the application's logs do not reach",
-    " rows are needed": " rows are needed after those of the baseline",
-    "on the hold-out": "in the first logs",
-    "hold-out": "baseline",
-    "the model package": "the first logs",
-}
 
 
 def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
-    """Return the assessment of a revision, reworded if it is a server."""
+    """Return the assessment of a revision, without the findings that need a package."""
     if server is None:
         return found
     note = {"message": "No estimate: it needs the hold-out predictions of a model package."}
     return replace(
         found,
         findings=tuple(
-            _reword(one, has_sample=bool(server.sample)) if server.is_relayed else _reword_logs(one)
+            _adapt(one, has_sample=bool(server.sample))
+            if server.is_relayed
+            else _adapt_to_logs(one)
             for one in found.findings
-        ),
-        inputs=tuple(
-            one.model_copy(update={"message": _rephrase(one.message)}) for one in found.inputs
         ),
         performance=found.performance and found.performance.model_copy(update=note),
     )
 
 
-def _reword(one: Finding, *, has_sample: bool) -> Finding:
+def _adapt(one: Finding, *, has_sample: bool) -> Finding:
     if one.signal in {Signal.INPUT_DRIFT, Signal.REFUSED_ROWS} and not has_sample:
         return Finding(signal=one.signal, alarm=None, reason="NoProfile", message=NO_SAMPLE)
     if (one.signal, one.reason) in {
@@ -64,16 +46,10 @@ def _reword(one: Finding, *, has_sample: bool) -> Finding:
         (Signal.LABEL_SHIFT, "NoHoldout"),
     }:
         return replace(one, message=_MESSAGES["NoCalibration"])
-    return replace(one, message=_MESSAGES.get(one.reason) or _rephrase(one.message))
+    return replace(one, message=_MESSAGES.get(one.reason, one.message))
 
 
-def _rephrase(message: str, phrases: dict[str, str] = _PHRASES) -> str:
-    for phrase, own in phrases.items():
-        message = message.replace(phrase, own)
-    return message
-
-
-def _reword_logs(one: Finding) -> Finding:
+def _adapt_to_logs(one: Finding) -> Finding:
     if one.signal in {Signal.INPUT_DRIFT, Signal.REFUSED_ROWS, Signal.LABEL_SHIFT}:
         return Finding(
             signal=one.signal, alarm=None, reason="LogOnly", message="Not checked in log-only mode"
@@ -81,4 +57,4 @@ def _reword_logs(one: Finding) -> Finding:
     if noun := {"NoProfile": "predictions", "NoHoldout": "labels"}.get(one.reason):
         message = f"The first {BASELINE_ROWS:,} {noun} are being collected as the baseline"
         return replace(one, reason="WarmingUp", message=message)
-    return replace(one, message=_rephrase(one.message, _LOG_PHRASES))
+    return one

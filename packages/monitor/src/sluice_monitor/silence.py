@@ -12,6 +12,7 @@ from sluice_package.variation import DAY, HOUR
 from sluice_monitor.column_drift import LEARNING_SECONDS
 from sluice_monitor.cycles import HALF_LIFE_SECONDS
 from sluice_monitor.finding import Finding
+from sluice_monitor.terms import PACKAGE, Terms
 
 MARGIN: Final = 3
 """The limit, as a multiple of the longest usual pause."""
@@ -53,7 +54,7 @@ class Pauses(BaseModel):
         return timedelta(minutes=round(seconds / 60))
 
 
-def judge_silence(pauses: Pauses, spec: Monitor) -> Finding:
+def judge_silence(pauses: Pauses, spec: Monitor, terms: Terms = PACKAGE) -> Finding:
     """Return the silence finding, which is an alarm once the pause exceeds its limit."""
     signal, limit = Signal.SILENCE, pauses.limit if spec.max_silence is None else spec.max_silence
     if not limit:
@@ -66,7 +67,7 @@ def judge_silence(pauses: Pauses, spec: Monitor) -> Finding:
     if pauses.silent_seconds > limit.total_seconds():
         message = (
             f"No predictions were recorded for more than {format_duration(limit)}: clients have"
-            " stopped sending requests, or the model servers cannot reach the ledger"
+            f" stopped sending requests, or {terms.cannot_reach} the ledger"
         )
         return Finding(
             signal=signal, alarm=True, reason="Silent", message=message, causes={"rows": 1}

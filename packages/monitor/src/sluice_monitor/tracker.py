@@ -29,6 +29,7 @@ from sluice_monitor.performance.check import update_performance
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.performance.segments import key_by_column
 from sluice_monitor.state import MonitorState, extend_history
+from sluice_monitor.terms import choose_terms
 
 MAX_PAGES: Final = 20
 """The page limit for summaries and labels per check, so a backlog blocks no other deployment."""
@@ -50,6 +51,7 @@ class Tracker:
         self._ledger, self._deployment = ledger, deployment
         self._name, self._revisions = deployment.name, list_ledger_revisions(deployment.stable.name)
         self._model: tuple[Reference, DriftChecker] | None = None
+        self.terms = choose_terms(deployment.stable.server)
         self._compared_at = 0.0
         self.is_behind = False
         """Whether the last check left data unread."""
@@ -79,10 +81,10 @@ class Tracker:
         self._read_kpis(now.timestamp())
         report = checker.report(state.drift)
         _note_history(state, report, state.pauses.last_row_at)
-        found = assess_data(state, reference, report, self._deployment.spec)
+        found = assess_data(state, reference, report, self._deployment.spec, self.terms)
         if reference.contract.classes and self._read_corrections(found, now.timestamp()):
             state.performance = state.performance.discard_labels()
-            return assess_data(state, reference, report, self._deployment.spec)
+            return assess_data(state, reference, report, self._deployment.spec, self.terms)
         return found
 
     def save(self) -> bool:
@@ -101,7 +103,7 @@ class Tracker:
             reference = Reference.model_validate_json(found.body)
         else:
             return None
-        checker = DriftChecker(reference, self._deployment.spec)
+        checker = DriftChecker(reference, self._deployment.spec, self.terms)
         bins = reference.model_dump_json(include={"inputs", "answers"})
         digest = hashlib.sha256(bins.encode()).hexdigest()
         if digest != self.state.bins_digest:

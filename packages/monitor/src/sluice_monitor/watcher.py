@@ -114,5 +114,5 @@ class Watcher:
         is_old = poll.uptime - self._saved_at >= RENEWAL_SECONDS
         if is_old or self._found.verdicts != before.verdicts:
             self.save()
-        found = assess_time(self._found, tracker.state, spec, poll.now)
+        found = assess_time(self._found, tracker.state, spec, poll.now, tracker.terms)
         return advise_on_server(found, deployment.stable.server)

@@ -32,6 +32,7 @@ from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import find_calibration
 from sluice_monitor.performance.segments import Segments, add_segment_decay
 from sluice_monitor.performance.selection import check_selection
+from sluice_monitor.terms import PACKAGE, Terms
 
 NO_HOLDOUT: Final = Gap(
     "NoHoldout",
@@ -141,7 +142,7 @@ def update_performance(
 
 
 def report_performance(
-    state: PerformanceState, reference: Reference, spec: Monitor
+    state: PerformanceState, reference: Reference, spec: Monitor, terms: Terms = PACKAGE
 ) -> PerformanceReport:
     """Return the current findings and metrics."""
     plan = build_plan(reference)
@@ -153,7 +154,7 @@ def report_performance(
         measured=state.replays.add_event_times(list_measured(fair, is_classifier=is_classifier)),
         message=explain_no_estimate(reference),
     )
-    evidence = _build_evidence(state, reference, spec, sample, plan)
+    evidence = _build_evidence(state, reference, spec, sample, plan, terms)
     if evidence is None:
         findings = _report_gaps(NO_HOLDOUT)
         return PerformanceReport(findings=findings, figure=figure if figure.measured else None)
@@ -220,7 +221,12 @@ def _add_answers(
 
 
 def _build_evidence(
-    state: PerformanceState, reference: Reference, spec: Monitor, sample: Sample, plan: Plan
+    state: PerformanceState,
+    reference: Reference,
+    spec: Monitor,
+    sample: Sample,
+    plan: Plan,
+    terms: Terms = PACKAGE,
 ) -> Evidence | None:
     if reference.performance is None:
         return None
@@ -234,6 +240,7 @@ def _build_evidence(
         batches=state.labels.batches,
         replays=state.replays,
         parts=1 + bool(reference.segments) + has_measures,
+        terms=terms,
     )
 
 

@@ -36,6 +36,7 @@ from sluice_monitor.performance.scores import (
     ROWS,
     VARIANCE,
 )
+from sluice_monitor.terms import PACKAGE, Terms
 
 DECAY_SHARE: Final = 0.2
 LABEL_SHIFT_SHARE: Final = 0.1
@@ -64,6 +65,7 @@ class Evidence:
     replays: Replays = field(default_factory=Replays)
     parts: int = 1
     """Equal parts of `DECAY_SHARE`: for the loss, for any segments, and for any other measures."""
+    terms: Terms = PACKAGE
 
     def compare_losses(self) -> Comparison:
         """Compare the capped losses with those of the hold-out."""
@@ -116,7 +118,8 @@ class Evidence:
             name, label = "accuracy", "Accuracy"
         said = (
             f"{label} is {self.format_loss(loss)} on the latest {rows:,.0f} labels"
-            f"{self._describe_last_point(rows)}, and was {self.format_loss(usual)} on the hold-out"
+            f"{self._describe_last_point(rows)}, and was {self.format_loss(usual)}"
+            f" {self.terms.on_holdout}"
         )
         growth = float((loss - usual) / (usual or self.holdout.cap / self.holdout.rows))
         if not shown and self.holdout.is_outdated:
@@ -287,7 +290,7 @@ class Evidence:
         if score:
             return (
                 f"{seen:.2%} of {labels} are above the prediction, compared with {expected:.2%}"
-                " for similar predictions on the hold-out"
+                f" for similar predictions {self.terms.on_holdout}"
             )
         return f"{labels} show an error of {seen:.4g}, but the estimate was {expected:.4g}"
 

@@ -191,7 +191,8 @@ class ObjectiveCheck:
             if not (state.alarm or suspect) and _is_doubtful(test, test.measure_change(worst)):
                 sums = worst
             change = test.measure_change(sums)
-            results.append(_Result(test, state, bool(suspect), change, test.describe(sums)))
+            said = test.describe(sums, self.evidence.terms)
+            results.append(_Result(test, state, bool(suspect), change, said))
         return results
 
     def _find_doubt(self) -> Gap | None:
@@ -209,10 +210,11 @@ class ObjectiveCheck:
         title = "Recall" if self._goal is Goal.DETECT else "Calibration"
         main = next(iter(self.plan.measures[1:]), None)
         if main is None or round(main.rows * main.scale) < MIN_HOLDOUT_ROWS:
-            lack = "has no baseline for it"
+            terms, lack = self.evidence.terms, "has no baseline for it"
             if main:
-                lack = f"has fewer than {MIN_HOLDOUT_ROWS} hold-out rows of class {main.subject!r}"
-            return Gap(_NO_BASELINE, f"{title} is not verified, because the model package {lack}.")
+                lack = f"has fewer than {MIN_HOLDOUT_ROWS} {terms.baseline_rows}"
+                lack += f" of class {main.subject!r}"
+            return Gap(_NO_BASELINE, f"{title} is not verified, because {terms.baseline} {lack}.")
         history = self._select(main)
         if all(one.baseline is not main for one in self._own):
             which = f"of class {main.subject!r}" if main.is_share else "with a high probability"

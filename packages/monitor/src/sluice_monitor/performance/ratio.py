@@ -34,6 +34,7 @@ from sluice_monitor.performance.plan import (
     PRODUCTS,
     ROWS,
 )
+from sluice_monitor.terms import Terms
 
 MAX_CHANGE: Final = 100
 """The reported size of a change whose denominator is zero."""
@@ -131,10 +132,10 @@ class RatioTest:
         changes = signs * (sums[ABOVE] - expected) / (np.abs(expected) + TINY)
         return float(min(changes.max(), MAX_CHANGE))
 
-    def describe(self, sums: Floats) -> str:
+    def describe(self, sums: Floats, terms: Terms) -> str:
         """Return a sentence with the measure and both figures, without a full stop."""
         known, (rows, above, below) = self.baseline, sums[[ROWS, ABOVE, BELOW]]
-        where = f"on the hold-out of {self.anchor}" if self.anchor else "on the hold-out"
+        where = f"{terms.on_holdout} of {self.anchor}" if self.anchor else terms.on_holdout
         labels, name = f"on the latest {rows:,.0f} labels", repr(known.subject)
         if known.is_share:
             which = "that class" if known.kind is Kind.RECALL else "such predictions"

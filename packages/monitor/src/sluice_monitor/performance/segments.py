@@ -237,7 +237,8 @@ def _describe(reports: Sequence[SegmentReport], evidence: Evidence) -> str:
     more = f"; also in {format_names([name_segment(one) for one in others])}" if others else ""
     return (
         f"segment {name_segment(worst)}: {label} is {worst.measured:{style}} on the latest"
-        f" {worst.rows:,} labels, and was {worst.expected:{style}} on the hold-out{more}"
+        f" {worst.rows:,} labels, and was {worst.expected:{style}}"
+        f" {evidence.terms.on_holdout}{more}"
     )
 
 
