@@ -32,4 +32,4 @@ def invert_link(graph: Graph, scores: str, link: Link, dtype: Any = np.float64) 
         values = graph.add("Div", one, graph.add("Add", odds, one))
     if link == "binary":
         values = graph.join([graph.add("Sub", one, values), values])
-    return Answer(graph.cast(values, np.float64))
+    return Answer(values if dtype is np.float64 else graph.cast(values, np.float64))

@@ -106,7 +106,8 @@ class Graph:
 
     def finish(self) -> bytes:
         """Add the `refused` output and return the serialized model."""
-        refused = self.add("IsNaN", self.add("Sum", *self._faults))
+        faults = self.add("Sum", *self._faults) if self._faults[1:] else self._faults[0]
+        refused = self.add("IsNaN", faults)
         self.add_output("refused", self.add("Squeeze", refused, [1]), np.bool_, "rows")
         return bytes(self._model.SerializeToString(deterministic=True))
 

@@ -50,8 +50,8 @@ def convert_lightgbm(graph: Graph, model: Any, features: Features) -> Answer:
     if "average_output" in header:
         scores = graph.add("Div", scores, len(trees) / targets)
     objective = header.get("objective", "")
-    if slope := objective.partition("sigmoid:")[2]:
-        scores = graph.add("Mul", scores, float(slope))
+    if (slope := float(objective.partition("sigmoid:")[2] or 1)) != 1:
+        scores = graph.add("Mul", scores, slope)
     return invert_link(graph, scores, _LINKS.get(objective.partition(" ")[0], "identity"))
 
 

@@ -21,8 +21,8 @@ _PROBED_SPLITS: Final = 3000
 _MAX_NARROW_FEATURES: Final = 256
 _NARROW_ROWS: Final = 4096
 """Rows per run if there are few features. `in_leaf_order` saves more with more rows."""
-_MIN_ORDERED_NODES: Final = 2000
-"""Smaller ensembles gain less from ordered rows than the sorting costs."""
+_MIN_TUNED_NODES: Final = 2000
+"""Smaller ensembles gain less from ordered rows and mirrored splits than those cost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,9 +90,46 @@ def select_columns(
 
 def add_ensemble(graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np.float64) -> str:
     """Return the same sums as `add_trees`, faster if there are many rows."""
+    trees, matrix = send_missing_right(graph, trees, matrix, dtype)
     return in_leaf_order(
         graph, trees, matrix, lambda rows: add_trees(graph, trees, rows, dtype), dtype
     )
+
+
+def send_missing_right(
+    graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np.float64
+) -> tuple[Sequence[Tree], str]:
+    """Return equivalent trees in which NaN always goes right, and the matrix that they read.
+
+    The operator then skips its test for NaN at every split, which saves 10% to 20%. A split that
+    sends NaN left is mirrored: it swaps its branches and reads a negated copy of its column.
+    """
+    has_left = any(one.missing_left[one.left >= 0].any() for one in trees)
+    width = max(int(one.feature.max()) for one in trees) + 1
+    if not (has_left and _is_large(trees) and width <= len(trees)):  # copying costs per column
+        return trees, matrix
+    kept = graph.add("Slice", matrix, [0], [width], [1])
+    mirrored = [_mirror_splits(one, width, dtype) for one in trees]
+    return mirrored, graph.join([kept, graph.add("Neg", kept)])
+
+
+def _mirror_splits(tree: Tree, width: int, dtype: Any) -> Tree:
+    """Use that `x > t` equals `-x <= u`, where u is the number just below -t."""
+    flips = (tree.left >= 0) & tree.missing_left.astype(bool)
+    edges = tree.threshold.astype(dtype)
+    below = np.where(edges == np.inf, np.nan, np.nextafter(-edges, dtype(-np.inf)))
+    return replace(
+        tree,
+        left=np.where(flips, tree.right, tree.left),
+        right=np.where(flips, tree.left, tree.right),
+        feature=tree.feature + width * flips,
+        threshold=np.where(flips, below, edges),
+        missing_left=np.zeros_like(flips),
+    )
+
+
+def _is_large(trees: Sequence[Tree]) -> bool:
+    return sum(len(one.left) for one in trees) >= _MIN_TUNED_NODES
 
 
 def in_leaf_order(
@@ -106,7 +143,7 @@ def in_leaf_order(
 
     Similar rows take the same branches, so the CPU predicts them better, which saves 10% to 20%.
     """
-    if sum(len(one.left) for one in trees) < _MIN_ORDERED_NODES:
+    if not _is_large(trees):
         return compute(matrix)
     first, second = trees[len(trees) // 50], trees[len(trees) // 10]  # a baseline may come first
     keys = [

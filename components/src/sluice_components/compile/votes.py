@@ -15,33 +15,34 @@ import numpy as np
 from sluice_package.portable.session_inputs import Array
 
 from sluice_components.compile.graph import Graph
-from sluice_components.compile.trees import Tree, add_trees, in_leaf_order
+from sluice_components.compile.trees import Tree, add_trees, in_leaf_order, send_missing_right
 
 _EXACT_BITS: Final = 53
-_MOST_SHARING: Final = 4
+_MOST_SHARING: Final = 5
 _MOST_SINGLE_CLASSES: Final = 4
 """Gather costs about as much per leaf as GatherElements does for this many values."""
 _GROUP_VALUES: Final = 256
 """Number of trees times classes looked up at once, which limits memory use."""
 
 
-def add_votes(graph: Graph, trees: list[Tree], matrix: str) -> str:
+def add_votes(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:
     """Return the sum of the leaf values of all trees for each row of a matrix of doubles."""
     add = _add_numbers if trees[0].value.shape[1] == 1 else _add_classes
+    trees, matrix = send_missing_right(graph, trees, matrix)
     return in_leaf_order(graph, trees, matrix, partial(add, graph, trees))
 
 
-def _add_numbers(graph: Graph, trees: list[Tree], matrix: str) -> str:
+def _add_numbers(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:
     """Sum regression trees directly, because there are no ties to break and no lookup is needed."""
     flat = [replace(one, value=one.value.ravel()) for one in trees]
     return graph.add("Sum", *_add_in_groups(graph, flat, matrix, _MOST_SHARING))
 
 
-def _add_in_groups(graph: Graph, trees: list[Tree], matrix: str, size: int) -> list[str]:
+def _add_in_groups(graph: Graph, trees: Sequence[Tree], matrix: str, size: int) -> list[str]:
     return [add_trees(graph, trees[at : at + size], matrix) for at in range(0, len(trees), size)]
 
 
-def _add_classes(graph: Graph, trees: list[Tree], matrix: str) -> str:
+def _add_classes(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:
     classes = trees[0].value.shape[1]
     size, totals = max(1, _GROUP_VALUES // classes), list[str]()
     look_up = _look_up_each_class if classes <= _MOST_SINGLE_CLASSES else _look_up_all_classes

@@ -17,6 +17,7 @@ from sklearn.ensemble import (
     HistGradientBoostingClassifier,
     HistGradientBoostingRegressor,
     RandomForestClassifier,
+    RandomForestRegressor,
 )
 from sklearn.feature_selection import SelectKBest
 from sklearn.impute import SimpleImputer
@@ -43,6 +44,7 @@ HOLDOUT, UNSEEN = draw_orders(100, seed=1), draw_orders(1500, seed=2)
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
 FEW: dict[str, Any] = {"n_estimators": 8, "n_jobs": 1}
 QUIET = FEW | {"verbose": -1}
+FLOATS = (np.float32, np.float64)
 
 
 def compile_and_load(model: Any, contract: Contract, folder: Path) -> CompiledModel:
@@ -155,6 +157,38 @@ def test_values_on_and_near_every_split_take_the_same_branch(
     compiled = compile_and_load(model, build_contract(model, [PRICE]), tmp_path)
 
     assert_equal_answers(model, compiled, {PRICE: np.outer(splits, 1 + offsets).ravel()})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "estimator",
+    [
+        RandomForestRegressor(40, random_state=0),
+        HistGradientBoostingRegressor(max_iter=40, min_samples_leaf=2),
+        lightgbm.LGBMRegressor(**QUIET | {"n_estimators": 40, "min_child_samples": 2}),
+        xgboost.XGBRegressor(**FEW | {"n_estimators": 40}),
+    ],
+    ids=lambda one: type(one).__name__,
+)
+def test_mirrored_splits_send_edges_and_missing_values_the_same_way(
+    estimator: Any, tmp_path: Path
+) -> None:
+    random, names = np.random.default_rng(0), [PRICE, "count"]
+    steps = np.append(np.arange(-11, 12, 2) / 8, np.nan)  # the splits between them include 0
+    rows = pd.DataFrame(random.choice(steps, (400, 2)), columns=names)
+    model = make_pipeline(make_column_transformer(("passthrough", names)), estimator)
+    model.fit(rows, random.normal(10, size=len(rows)))
+    edges = np.arange(-12, 13) / 8
+    near = [np.nextafter(edges.astype(kind), kind(way)) for kind in FLOATS for way in (-2, 2)]
+    values = np.concatenate([edges, *near, [np.nan] * 9, [-0.0, -1e30, 1e30]])
+
+    compiled = compile_and_load(model, build_contract(model, names), tmp_path)
+
+    nodes = onnx.load(tmp_path / ONNX_MODEL).graph.node
+    tracks = [one for node in nodes for one in node.attribute if "missing_value" in one.name]
+    assert tracks
+    assert not any(any(one.ints) for one in tracks)
+    assert_equal_answers(model, compiled, {name: random.choice(values, 4000) for name in names})
 
 
 @pytest.mark.slow
