@@ -14,7 +14,6 @@ import numpy as np
 import pandas as pd
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
-from sklearn.base import is_regressor
 
 from sluice_components.dataset import Dataset, read_frame, summarize_table
 from sluice_components.personal import keep_marks
@@ -64,6 +63,8 @@ def select_inputs(frame: pd.DataFrame, names: Sequence[str]) -> pd.DataFrame:
 
 def select_truth(frame: pd.DataFrame, target: str, model: Any) -> NDArray[Any]:
     """Return the target as numbers for a regressor, otherwise as classes."""
+    from sklearn.base import is_regressor  # noqa: PLC0415 - slow, and batches do not need it
+
     if is_regressor(model):
         return frame[target].to_numpy(dtype=np.float64)
     return select_target(frame, target)
