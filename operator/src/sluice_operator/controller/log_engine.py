@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from functools import cached_property, partial
 
-from sluice_core.api.defaults import SLO
+from sluice_core.api.default_gates import SLO
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.server import ServerGoal, ServerObjective, ServerResponse
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec, StrategyType

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
-from sluice_core.api.defaults import LOG_WEIGHT
+from sluice_core.api.log_defaults import LOG_WEIGHT
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
 from sluice_core.api.server import Server
 from sluice_core.api.status import RegistryStatus

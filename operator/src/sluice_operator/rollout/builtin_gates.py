@@ -7,7 +7,7 @@ records replay without them. No step waits for them, except for a server's rejec
 from collections.abc import Collection, Iterator
 from math import floor
 
-from sluice_core.api.defaults import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.default_gates import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
 from sluice_core.tally import ModelObjective

@@ -8,7 +8,8 @@ from typing import Any
 from pydantic.alias_generators import to_snake
 
 from sluice_core.api.backends import Capability, format_support
-from sluice_core.api.defaults import SLO, apply_defaults
+from sluice_core.api.default_gates import SLO
+from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.fallback import Datatype
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.outputs import OutputAction

@@ -4,9 +4,9 @@ from typing import Any, Final
 
 from sluice_base.text import Option, Text
 from sluice_components.model_inputs import class_text
-from sluice_core.api.defaults import build_log_quality_gates
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import parse
+from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_core.errors import SpecError
 from sluice_ledger.label_parser import parser_for

@@ -8,7 +8,7 @@ from datetime import timedelta
 from math import sqrt
 
 import yaml
-from sluice_core.api.defaults import MAX_DURATION_WITH_LABELS, MIN_LABELS, MIN_POSITIVES
+from sluice_core.api.default_gates import MAX_DURATION_WITH_LABELS, MIN_LABELS, MIN_POSITIVES
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
 from sluice_core.api.metric import METRICS, Comparison, Metric
 from sluice_core.api.scalars import format_duration

@@ -7,14 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.text import Text
-from sluice_core.api.defaults import (
-    DEFAULTS,
-    FAMILY_ALPHA,
-    build_log_quality_gates,
-    sum_guardrail_alpha,
-)
+from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
