@@ -3,19 +3,15 @@
 import inspect
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import fields
 from enum import StrEnum
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
-if TYPE_CHECKING:
-    from _typeshed import DataclassInstance
-
-T = TypeVar("T", bound="DataclassInstance")
+T = TypeVar("T")
 
 
 class Output(StrEnum):
@@ -70,10 +66,10 @@ def parse_pairs(typed: list[str] | None, option: str, key: str) -> list[tuple[st
     return [pair.partition("=")[::2] for pair in typed or ()]
 
 
-def build_options(kind: type[T], parameters: Mapping[str, Any], **converted: Any) -> T:
+def build_options(kind: Callable[..., T], parameters: Mapping[str, Any], **converted: Any) -> T:
     """Build a dataclass from converted values, and the parameters that are named like a field."""
-    same = {one.name: parameters[one.name] for one in fields(kind) if one.name in parameters}
-    return kind(**same | converted)
+    names = inspect.signature(kind).parameters.keys() & parameters.keys()
+    return kind(**{name: parameters[name] for name in names} | converted)
 
 
 def read_target(context: typer.Context) -> Target:
