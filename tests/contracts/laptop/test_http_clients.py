@@ -5,7 +5,7 @@ from contextlib import closing
 import httpx
 import pytest
 from mlflow.pyfunc.scoring_server.client import ScoringServerClient
-from sluice.services.server.labels import TOKEN_FILE
+from sluice.services.installation.home import TOKEN_FILE
 from sluice_client import Predictor
 from sluice_ledger.url import open_ledger
 from support.eventually import eventually

@@ -4,7 +4,8 @@ import json
 
 import pytest
 import yaml
-from sluice.services.installation.local import control
+from sluice.services.installation.home import Endpoint
+from sluice.services.installation.local import installation
 from sluice.services.installation.target import Target
 from sluice_cli.main import app
 from sluice_operator.laptop.lock import hold_lock
@@ -70,8 +71,8 @@ def test_the_audit_expects_no_traffic_in_log_only_mode(site):
 
 
 def test_a_draft_names_the_port_that_sluice_listens_on(site, monkeypatch):
-    endpoint = control.Endpoint(url="http://127.0.0.1:9123", pid=1, workspace=None)
-    monkeypatch.setattr(control, "find_endpoint", lambda _: endpoint)
+    endpoint = Endpoint(url="http://127.0.0.1:9123", pid=1, workspace=None)
+    monkeypatch.setattr(installation, "find_endpoint", lambda _: endpoint)
     options = '--request {"x":1} --response {"price":2.5} --objective amount'
     assert endpoint.url in run(site, f"rollout init new --url {site.url}/predict {options}")
 

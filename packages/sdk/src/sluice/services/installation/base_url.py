@@ -6,7 +6,7 @@ from sluice_core.api.server import BASE_PATH
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.laptop.home import Home
 
-from sluice.services.installation.local.control import find_endpoint
+from sluice.services.installation.home import find_endpoint
 from sluice.services.installation.target import Target
 
 

@@ -1,17 +1,50 @@
 """Opens the state directory of a local installation."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from sluice_base.text import USE_CLUSTER, Text
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import AlreadyRunningError, hold_lock
+from sluice_operator.laptop.lock import AlreadyRunningError, hold_lock, lock_owner_pid
 from sluice_operator.laptop.migration import migrate, needs_migration
+from sluice_operator.local.free_ports import LOOPBACK, format_url
 
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
+
+TOKEN_FILE = Path("tokens", "sluice-ledger", "label-token")
+"""The label token in the state directory, named after the Secret and key of a cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Endpoint:
+    """A running local installation."""
+
+    url: str
+    pid: int
+    workspace: Path | None
+    """The workspace whose models it serves. Earlier versions did not record it."""
+
+
+def find_endpoint(home: Home) -> Endpoint | None:
+    """Return the endpoint of an installation, or None unless it is running and has started."""
+    pid, found = lock_owner_pid(home), home.read_endpoint()
+    if pid is None or found.get("pid") != pid:
+        return None
+    return parse_endpoint(found)
+
+
+def parse_endpoint(found: Mapping[str, Any]) -> Endpoint:
+    """Convert the content of an endpoint file."""
+    return Endpoint(
+        url=format_url(found.get("host", LOOPBACK), found["port"]),
+        pid=found["pid"],
+        workspace=Path(found["workspace"]) if "workspace" in found else None,
+    )
 
 
 @contextmanager

@@ -13,13 +13,12 @@ from typing_extensions import override
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.local import router  # noqa: F401 - see InstallationLogger
 from sluice.services.installation.target import Target
-from sluice.services.server import labels  # noqa: F401 - see InstallationLogger
 
 
 class InstallationLogger(PredictionLogger):
     """Connects in the background, and again after a failure or a fork.
 
-    The modules that connecting needs are imported beforehand, because an import in the background
+    The module that finds the router is imported beforehand, because an import in the background
     is not safe during a fork or while the interpreter exits.
     """
 

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from email.message import Message
 from functools import partial
-from pathlib import Path
 
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -22,8 +21,8 @@ from sluice_operator.controller.verdict.endpoint import VerdictEndpoint
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_package.atomic_write import write_text_atomically
 
-TOKEN_FILE = Path("tokens", "sluice-ledger", "label-token")
-"""The path in the state directory, named after the Secret and key of a cluster."""
+from sluice.services.installation.home import TOKEN_FILE
+
 _INDIRECT_HEADERS = ("origin", "forwarded", "via", "x-forwarded-for", "x-real-ip")
 _LOCAL_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\])(:\d+)?")
 

@@ -4,13 +4,12 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
 from threading import Lock, Thread
-from typing import Any
 
 from sluice_base.environment import read_user_variables
 from sluice_base.errors import CODE_MARK
@@ -22,9 +21,10 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
-from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
+from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
 
 from sluice.services import defaults
+from sluice.services.installation.home import Endpoint, find_endpoint, parse_endpoint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.stored_text import parse_stored
 
@@ -34,32 +34,6 @@ STOP_SECONDS = 30.0
 FULL_BYTES = 1_000_000
 """A disk with less free space counts as full. An installation can neither start nor log there."""
 _STARTING = Lock()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Endpoint:
-    """A running local installation."""
-
-    url: str
-    pid: int
-    workspace: Path | None
-    """The workspace whose models it serves. Earlier versions did not record it."""
-
-
-def find_endpoint(home: Home) -> Endpoint | None:
-    """Return the endpoint of an installation, or None unless it is running and has started."""
-    pid, found = lock_owner_pid(home), home.read_endpoint()
-    if pid is None or found.get("pid") != pid:
-        return None
-    return _parse_endpoint(found)
-
-
-def _parse_endpoint(found: Mapping[str, Any]) -> Endpoint:
-    return Endpoint(
-        url=format_url(found.get("host", LOOPBACK), found["port"]),
-        pid=found["pid"],
-        workspace=Path(found["workspace"]) if "workspace" in found else None,
-    )
 
 
 def start(
@@ -300,4 +274,4 @@ def wait_until_listening(
                 code="StartTimeout",
             )
         time.sleep(0.05)
-    return _parse_endpoint(found)
+    return parse_endpoint(found)

@@ -26,7 +26,7 @@ from typing_extensions import override
 from sluice.services import defaults
 from sluice.services.installation.base_url import describe_base_urls
 from sluice.services.installation.governance_objects import is_governed
-from sluice.services.installation.home import open_home
+from sluice.services.installation.home import TOKEN_FILE, find_endpoint, open_home
 from sluice.services.installation.interface import Installation, NextStep, Objects
 from sluice.services.installation.local import control
 from sluice.services.installation.local.apply import apply_documents, delete_object
@@ -129,7 +129,7 @@ class LocalInstallation(Installation):
 
     @override
     def is_listening(self) -> bool:
-        return control.find_endpoint(Home(root=self._target.home)) is not None
+        return find_endpoint(Home(root=self._target.home)) is not None
 
     @override
     def warn_if_absent(self) -> None:
@@ -137,7 +137,7 @@ class LocalInstallation(Installation):
 
     @override
     def find_workspace(self, default: Path | None = None) -> Path:
-        endpoint = control.find_endpoint(Home(root=self._target.home))
+        endpoint = find_endpoint(Home(root=self._target.home))
         running = endpoint and endpoint.workspace
         return running or default or self._target.workspace or DEFAULT_WORKSPACE
 
@@ -192,7 +192,6 @@ class LocalInstallation(Installation):
     @contextmanager
     def locate_prediction_log(self) -> Iterator[tuple[str, str]]:
         from sluice.services.installation.local.router import find_router
-        from sluice.services.server.labels import TOKEN_FILE
 
         yield find_router(self._target.home), (self._target.home / TOKEN_FILE).read_text()
 
@@ -282,7 +281,7 @@ class LocalInstallation(Installation):
 
     @override
     def format_gateway(self) -> str:
-        endpoint = control.find_endpoint(Home(root=self._target.home))
+        endpoint = find_endpoint(Home(root=self._target.home))
         return endpoint.url if endpoint else f"http://{defaults.HOST}:{defaults.PORT}"
 
     @override
