@@ -64,7 +64,7 @@ class Runner:
 
         Args:
             model: The result of `train`, or a URI such as `models:/churn/3`.
-            **options: `name`, `labels` and `policy` as for `sluice.Client.deploy`, and an
+            **options: The keyword arguments of `sluice.Client.deploy`, and an
                 `idempotency_key`. A later call with the same key and model changes nothing.
         """
         return self._run("deploy", {"model": model, **options})

@@ -170,3 +170,8 @@ def test_the_real_program_reports_progress_and_stops_by_itself(runner, tmp_path,
     )
     fail("TaskStopped", real.wait, runner.deploy(GOOD, name=NAME))
     assert set(psutil.Process().children()) <= set(before)
+
+
+def test_the_deploy_task_passes_on_the_batch_option(runner):
+    with pytest.warns(UserWarning, match="needs online requests"):
+        runner.deploy(GOOD, name=NAME, batch=True)

@@ -52,6 +52,7 @@ class _TaskClient(Client):
             name="" if name is None else require_text(name, "name"),
             has_labels=has_labels,
             labels=parse_label_options(maturity, default, has_labels=has_labels),
+            is_batch=arguments.get("batch", False),
             policy=require_mapping(arguments.get("policy"), "policy"),
         )
         return asdict(deploy_once(self._target, self._workspace, request, idempotency_key))
