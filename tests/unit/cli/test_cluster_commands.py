@@ -727,6 +727,7 @@ def test_an_imported_model_predicts_a_recorded_batch(trained, registry, tmp_path
     deploy(trained, "loans", "models:/loans/1")
     line = "predict loans in.csv -o s3://mlflow/out.csv -n shop --json"
     assert json.loads(succeed(trained, line).stdout)["recorded"]
+    assert json.loads(succeed(trained, f"{line} --pipeline").stdout)["recorded"]
     assert len(pd.read_csv(registry.store.root / "mlflow" / "out.csv")) == 200
     trained.api.denied["ann"].add("secrets/sluice-ledger")
     done = succeed(trained, line, "ann")

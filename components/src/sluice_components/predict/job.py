@@ -96,6 +96,8 @@ class Locations(_Value):
     """The base directory of the tables that the model's project joins."""
     tracking_uri: str = ""
     ledger: str = ""
+    ledger_token: str = Field(default="", exclude=True, repr=False)
+    """If it is empty, the token in the environment applies."""
 
 
 class BatchReport(_Value):

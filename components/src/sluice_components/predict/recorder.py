@@ -37,7 +37,7 @@ from sluice_components.predict.answers import Answers, BatchModel
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.input_recorder import BatchInputRecorder
 from sluice_components.predict.inputs import Cells
-from sluice_components.predict.job import BatchJob
+from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.output import REQUEST_ID
 from sluice_components.predict.segments import SEGMENTS, append_segments
 from sluice_components.table.arrow_types import to_text
@@ -129,14 +129,17 @@ class BatchRecorder:
         """Spool the rows that the tagger has built for a chunk."""
         self._spool.add(records)
 
-    def record(self, url: str, summary: Summary, on_rows: Callable[[int], None]) -> None:
+    def record(
+        self, locations: Locations, summary: Summary, on_rows: Callable[[int], None]
+    ) -> None:
         """Write the reference, the predictions, the rows for review and finally the summary.
 
         Raises:
             LedgerError: A write failed.
         """
         choice, done = self._choice, 0
-        with closing(open_ledger(url, choice.namespace)) as ledger:
+        url, token = locations.ledger, locations.ledger_token
+        with closing(open_ledger(url, choice.namespace, token=token)) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
             recorder = BatchInputRecorder(ledger, choice.deployment, self._model.package)

@@ -66,8 +66,8 @@ class Shadow:
         """
         choice = self.job.model
         with ExitStack() as stack:
-            url = self.locations.ledger
-            ledger = stack.enter_context(closing(open_ledger(url, choice.namespace)))
+            url, token = self.locations.ledger, self.locations.ledger_token
+            ledger = stack.enter_context(closing(open_ledger(url, choice.namespace, token=token)))
             candidate = self._open(CANDIDATE, self.candidate, stack)
             segments = self._list_segments(candidate.package, ledger)
             self._score(self.stable)

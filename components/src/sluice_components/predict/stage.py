@@ -231,7 +231,7 @@ class _Batch:
             self.on_rows("recorded", rows, summary.rows)
 
         try:
-            retry(lambda: recorder.record(self.locations.ledger, summary, show), StoreError)
+            retry(lambda: recorder.record(self.locations, summary, show), StoreError)
         except LedgerError as error:
             return str(error)
         self.warnings += recorder.warnings

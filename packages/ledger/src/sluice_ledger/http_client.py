@@ -189,9 +189,10 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         )
 
     @classmethod
-    def from_environment(cls, url: str) -> Self:
-        """Create a client that uses the token and the namespace configured in the environment."""
-        return cls(url, token_reader(os.environ), os.environ.get(NAMESPACE_VARIABLE, ""))
+    def from_environment(cls, url: str, token: str = "") -> Self:
+        """Create a client with the environment's namespace, and its token unless one is given."""
+        read_token = (lambda: token) if token else token_reader(os.environ)
+        return cls(url, read_token, os.environ.get(NAMESPACE_VARIABLE, ""))
 
     def in_namespace(self, namespace: str) -> Self:
         """See `Ledger.in_namespace`."""

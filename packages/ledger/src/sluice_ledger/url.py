@@ -25,7 +25,7 @@ def find_sqlite_file(url: str) -> Path | None:
     return None if path in {url, ""} else Path(path)
 
 
-def open_ledger(url: str, namespace: str = "") -> Ledger:
+def open_ledger(url: str, namespace: str = "", *, token: str = "") -> Ledger:
     """Open the ledger at a URL. `sqlite:///a.db` is relative, `sqlite:////srv/a.db` is absolute.
 
     `http://HOST:PORT` connects to the service, and `postgresql+psycopg://…` directly to its
@@ -33,20 +33,21 @@ def open_ledger(url: str, namespace: str = "") -> Ledger:
     they use.
 
     `namespace` restricts the ledger to the records of that namespace. For the service, it defaults
-    to `?namespace=NAME` in the URL, and then to `SLUICE_LEDGER_NAMESPACE`.
+    to `?namespace=NAME` in the URL, and then to `SLUICE_LEDGER_NAMESPACE`. Without a `token`, the
+    client of the service uses the one in the environment.
 
     Raises:
         LedgerError: The URL is not supported, or the namespace is invalid.
         StoreError: The ledger cannot be opened.
     """
     check_namespace(namespace)
-    ledger = _open_backend(url)
+    ledger = _open_backend(url, token)
     return ledger.in_namespace(namespace) if namespace else ledger
 
 
-def _open_backend(url: str) -> Ledger:
+def _open_backend(url: str, token: str) -> Ledger:
     if url.startswith(_HTTP):
-        return _open_http(url)
+        return _open_http(url, token)
     if url.startswith(_POSTGRES):
         return _open_postgres(url)
     path = find_sqlite_file(url)
@@ -60,12 +61,12 @@ def _open_backend(url: str) -> Ledger:
     return SqliteLedger(path)
 
 
-def _open_http(url: str) -> Ledger:
+def _open_http(url: str, token: str) -> Ledger:
     try:
         from sluice_ledger.http_client import HttpLedger  # noqa: PLC0415 - needs httpx
     except ModuleNotFoundError as error:
         raise _missing_extra("client", error) from error
-    return HttpLedger.from_environment(url)
+    return HttpLedger.from_environment(url, token)
 
 
 def _open_postgres(url: str) -> Ledger:

@@ -44,7 +44,7 @@ def complete_locations(named: Locations, job: BatchJob, target: Target) -> Itera
         if installation and needs_store:
             provide_store(installation)
         if installation and needs_ledger:
-            found["ledger"] = _open_ledger(installation)
+            found |= _find_ledger(installation)
         try:
             yield named.model_copy(update=found)
         except UnknownModelError as error:
@@ -80,9 +80,10 @@ def _reads_store(job: BatchJob, models: list[str]) -> bool:
     return not has_login and any(uri.startswith("s3://") for uri in uris)
 
 
-def _open_ledger(installation: ClusterServices) -> str:
+def _find_ledger(installation: ClusterServices) -> dict[str, str]:
     try:
-        return installation.open_ledger("serving")
+        url, token = installation.open_ledger(""), installation.find_ledger_token("serving")
+        return {"ledger": installation.select_records(url, "serving"), "ledger_token": token}
     except ClusterError as error:
         if error.code not in _OPTIONAL:
             raise ClusterError(
@@ -91,4 +92,4 @@ def _open_ledger(installation: ClusterServices) -> str:
                 code=error.code,
             ) from error
         warn(Text("the batch will not be recorded: {}", error))
-        return ""
+        return {}

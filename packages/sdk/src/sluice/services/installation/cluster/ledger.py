@@ -4,8 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 
-from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
-from sluice_ledger.http_client import HttpLedger
+from sluice_components.predict.job import LEDGER_URL
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
 
@@ -36,10 +35,7 @@ def open_with_role(installation: ClusterServices, role: str) -> Ledger:
     """Open the ledger with the token of a role, unless the user has set one."""
     # Threads can use different roles, so the token must not pass through the environment.
     url = installation.select_records(installation.open_ledger(""), role)
-    token = installation.find_ledger_token(role)
-    if not (token and url.startswith(("http://", "https://"))):
-        return open_ledger(url)
-    return HttpLedger(url, lambda: token, os.environ.get(LEDGER_NAMESPACE, ""))
+    return open_ledger(url, token=installation.find_ledger_token(role))
 
 
 def _open_directly(target: Target, backends: Backends) -> Ledger:
