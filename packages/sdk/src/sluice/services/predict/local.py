@@ -3,8 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
-from sluice_base.environment import STORE_LOCK
-from sluice_base.environment import override_variables
+from sluice_base.environment import STORE_LOCK, override_variables
 from sluice_base.text import Text, get_text
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
