@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from sluice_base.masking import hide_passwords
 from sluice_core.api.status import MessageParams
 from sluice_core.text import format_message
 
@@ -23,7 +24,11 @@ _FROZEN_PATTERNS = {
 def store_params(text: str) -> dict[str, Any]:
     """Return the field `params` of a message, or nothing if it has none to store."""
     params = text.params if isinstance(text, Message) else {}
-    stored = {key: format_message(params[name]) for name, key in _STORED.items() if name in params}
+    stored = {
+        key: format_message(hide_passwords(params[name], whole=text))
+        for name, key in _STORED.items()
+        if name in params
+    }
     return {"params": stored} if stored else {}
 
 

@@ -39,3 +39,9 @@ def test_stored_prose_does_not_enter_digests():
 )
 def test_parameters_are_recovered_from_the_texts_of_earlier_releases(text, name, part):
     assert get_param(restore_message(text, {}), name) == part
+
+
+def test_a_parameter_is_masked_as_strictly_as_its_message():
+    failure = "GET /predict?key=abc12 returned 500"
+    message = Message("GateHarm", f"http://fraud.invalid: {failure}", server_failure=failure)
+    assert store_params(message) == {"params": {"serverFailure": failure.replace("abc12", "***")}}

@@ -255,3 +255,12 @@ def test_a_shadow_holds_any_other_difference_at_once(laptop):
     laptop.comparison = replace(INCOMPATIBLE, differences=(NEW_INPUT, other))
     status = laptop.apply(**SHADOW).status
     assert (status.pause.reason, status.mirror) == (PauseReason.INCOMPATIBLE, 0)
+
+
+def test_the_reason_of_an_outcome_is_masked_as_strictly_as_its_sentence(laptop):
+    laptop.world.behaviours["s3://models/2"] = HEALTHY
+    laptop.home.apply(wanted("2", model={"uri": "s3://models/2"}))
+    *earlier, last = laptop.run(4).home.replay(NAME, 2)
+    status = replace(last.decision.status, message="GET /predict?key=abc12 returned 500")
+    last = replace(last, decision=replace(last.decision, status=status))
+    assert "/predict?key=*** " in find_outcome([*earlier, last], 2).sentence

@@ -100,8 +100,8 @@ def find_outcome(
         candidate=hide_passwords(candidate),
         stable=hide_passwords(stable),
         gate=gate.name if gate else "",
-        lead=hide_passwords(lead),
-        reason=hide_passwords(reason),
+        lead=hide_passwords(lead, whole=reason),
+        reason=hide_passwords(reason, whole=lead),
     )
 
 
