@@ -32,13 +32,19 @@ def rows(house):
     return figures.parts_of((house / "docs" / "internals" / "figures.md").read_text())[1]
 
 
-def change(milliseconds):
+def demo(seconds):
+    rollout = {
+        "name": "v3",
+        "outcome": "RolledBack",
+        "expected": "RolledBack",
+        "peak_weight": 10,
+        "first_bad_answer_to_zero_weight_seconds": 2.5,
+    }
     return {
-        "effective_max_seconds": milliseconds / 1000,
-        "target_seconds": 0.1,
-        "changes": 24,
-        "failed_requests": 0,
+        "wall_seconds": seconds,
+        "user_errors_outside_candidate": 0,
         "requests": 4321,
+        "rollouts": [rollout],
     }
 
 
@@ -49,15 +55,16 @@ def test_a_benchmark_that_was_not_run_is_marked_as_unmeasured(house):
 
 
 def test_results_are_written_and_kept_when_other_benchmarks_run(house):
-    measured(house, "bench/engine.json", change(62))
+    measured(house, "demo/summary.json", demo(200))
     assert figures.main(house) == 0
     shutil.rmtree(house / "build")
-    measured(house, "bench/judge-cost.json", {"claims": [{"claim": "cheap", "holds": True}]})
+    measured(house, "bench/judge-paired.json", {"claims": [{"claim": "valid", "holds": True}]})
     assert figures.main(house) == 0
     found = "\n".join(rows(house))
-    assert "slowest of 24 weight changes under load: 62 ms, at most 100 ms | yes |" in found
-    assert "0 of 4,321 requests failed meanwhile, at most 0 | yes |" in found
-    assert "| `tools/bench/judge/cost.py` | cheap | yes |" in found
+    assert "the whole demo: 200 s, at most 240 s | yes |" in found
+    assert "0 of 4,321 requests failed outside a candidate, at most 0 | yes |" in found
+    assert "v3: RolledBack, peak weight 10%, first error to weight 0 in 2.5 s | yes |" in found
+    assert "| `tools/bench/judge/paired.py` | valid | yes |" in found
     assert (
         (house / "docs" / "internals" / "figures.md")
         .read_text()
@@ -66,14 +73,14 @@ def test_results_are_written_and_kept_when_other_benchmarks_run(house):
 
 
 def test_a_missed_target_is_marked_and_fails(house, capsys):
-    measured(house, "bench/engine.json", change(162))
+    measured(house, "demo/summary.json", demo(300))
     assert figures.main(house) == 1
-    assert "162 ms, at most 100 ms | **no** |" in capsys.readouterr().out
+    assert "300 s, at most 240 s | **no** |" in capsys.readouterr().out
 
 
 def test_single_row_and_batch_results_are_each_checked_against_their_claim(house):
     claims = [{"claim": "p50 of one row", "holds": True}, {"claim": "100 rows", "holds": False}]
-    measured(house, "bench/serving.json", {"claims": claims})
+    measured(house, "bench/peers.json", {"claims": claims})
     assert figures.main(house) == 1
     found = "\n".join(rows(house))
     assert "p50 of one row | yes |" in found
@@ -81,25 +88,11 @@ def test_single_row_and_batch_results_are_each_checked_against_their_claim(house
 
 
 def test_each_seldon_version_has_its_own_rows(house):
-    promoted = {"outcome": "Promoted", "seconds": 30.5}
-    lost = {"requests": 1234, "failed": {"churn 503": 3, "- 0": 1}}
-    document = {
-        "first answer": {"seconds": 42.5},
-        "shadow with late labels": promoted,
-        "canary": promoted,
-        "ten times the errors": {"outcome": "RolledBack", "seconds_to_last_answer": 11.5},
-        "server Pods killed": {"requests": 900, "failed": 0},
-        "server Pods evicted": lost,
-        "candidate meanwhile": promoted,
-    }
-    measured(house, "bench/seldon-2.6.0.json", document)
-    assert figures.main(house) == 1  # because of the failed requests
-    found = "\n".join(rows(house))
-    head = "| `tools/bench/stack/seldon.py on 2.6.0` | "
-    assert f"{head}canary: Promoted after 30.5 s | yes |" in found
-    assert f"{head}server Pods killed, models of two replicas: 0 of 900 requests failed |" in found
-    assert f"{head}server Pods evicted, models of two replicas: 4 of 1,234 requests" in found
-    assert "| `tools/bench/stack/seldon.py on 2.10.2` | not measured yet | |" in found
+    measured(house, "bench/gateway-2.6.0.json", {"claims": [{"claim": "drained", "holds": True}]})
+    assert figures.main(house) == 0
+    found = rows(house)
+    assert "| `tools/bench/stack/gateway.py on 2.6.0` | drained | yes |" in found
+    assert "| `tools/bench/stack/gateway.py on 2.10.2` | not measured yet | |" in found
 
 
 def test_the_page_has_a_row_for_every_command_and_every_command_exists():
