@@ -220,8 +220,8 @@ serviceAccount:
   name: ''
   # Annotations of the ServiceAccount, for example to bind it to a cloud IAM role.
   annotations: {}
-# Resources of each replica. Memory use grows with the number of deployments, to about 160 MiB for
-# 1,000 rollouts.
+# Resources of each replica. Memory use grows with the number of deployments. The limit is sized for
+# 1,000 active rollouts.
 resources:
   # Resource requests.
   requests:

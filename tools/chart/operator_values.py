@@ -213,8 +213,8 @@ class Values(Chart):
     service_account: Account = Account()
     """ServiceAccount that the operator's roles are bound to."""
     resources: Resources = sized("100m", "192Mi", "1", "512Mi")
-    """Resources of each replica. Memory use grows with the number of deployments, to about 160 MiB
-    for 1,000 rollouts."""
+    """Resources of each replica. Memory use grows with the number of deployments. The limit is
+    sized for 1,000 active rollouts."""
     disruption_budget: Disruption = Disruption()
     """PodDisruptionBudget, which limits evictions during node drains."""
     network_policy: OperatorNetwork = OperatorNetwork()

@@ -15,8 +15,7 @@ Users send 40 requests per second to the gateway, and a 50% candidate serves hal
 - with two replicas of every model, killing one server Pod and then evicting all of them in turn,
   while a healthy candidate is analysed.
 
-Prints a table and writes build/bench/seldon-RELEASE.json, from which `tools/figures.py` updates
-docs/internals/figures.md. Exits with 1 on an unexpected failure.
+Prints a table and writes build/bench/seldon-RELEASE.json. Exits with 1 on an unexpected failure.
 """
 
 import json
