@@ -51,6 +51,7 @@ def test_calls_bypass_a_hung_one_within_the_thread_and_queue_limits(monkeypatch)
     eventually(lambda: used.isdisjoint(one.ident for one in threading.enumerate()), within=30)
 
 
+@pytest.mark.no_cover  # while an interrupt is pending, a traced Python 3.11 loops at the next call
 def test_threads_are_released_when_hung_calls_end():
     threads, free = ModelThreads(), threading.Lock()
 
