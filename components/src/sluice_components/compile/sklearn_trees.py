@@ -24,6 +24,8 @@ LINKS: Final[dict[str, Link]] = {
     "LogitLink": "binary",
     "MultinomialLogit": "softmax",
 }
+_ABOVE_ZERO: Final = 1e-300
+"""Splits 32-bit inputs as 0 does, but can be mirrored. See `send_missing_right`."""
 
 
 def convert_forest(graph: Graph, forest: Any, features: Features) -> Answer:
@@ -98,7 +100,7 @@ def _read_tree(tree: Any) -> Tree:
         left=tree.children_left,
         right=tree.children_right,
         feature=tree.feature,
-        threshold=tree.threshold,
+        threshold=np.where(tree.threshold == 0, _ABOVE_ZERO, tree.threshold),
         missing_left=tree.missing_go_to_left,
         value=tree.value[:, 0],
     )

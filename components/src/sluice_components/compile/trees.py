@@ -104,9 +104,11 @@ def send_missing_right(
     The operator then skips its test for NaN at every split, which saves 10% to 20%. A split that
     sends NaN left is mirrored: it swaps its branches and reads a negated copy of its column.
     """
-    has_left = any(one.missing_left[one.left >= 0].any() for one in trees)
+    edges = np.concatenate([one.threshold[_sends_missing_left(one)] for one in trees])
     width = max(int(one.feature.max()) for one in trees) + 1
-    if not (has_left and _is_large(trees) and width <= len(trees)):  # copying costs per column
+    is_faster = edges.size and _is_large(trees) and width <= len(trees)  # copying costs per column
+    # The number just below 0 is subnormal, and some libraries make the processor read those as 0.
+    if not (is_faster and edges.all()):
         return trees, matrix
     kept = graph.add("Slice", matrix, [0], [width], [1])
     mirrored = [_mirror_splits(one, width, dtype) for one in trees]
@@ -115,7 +117,7 @@ def send_missing_right(
 
 def _mirror_splits(tree: Tree, width: int, dtype: Any) -> Tree:
     """Use that `x > t` equals `-x <= u`, where u is the number just below -t."""
-    flips = (tree.left >= 0) & tree.missing_left.astype(bool)
+    flips = _sends_missing_left(tree)
     edges = tree.threshold.astype(dtype)
     below = np.where(edges == np.inf, np.nan, np.nextafter(-edges, dtype(-np.inf)))
     return replace(
@@ -126,6 +128,10 @@ def _mirror_splits(tree: Tree, width: int, dtype: Any) -> Tree:
         threshold=np.where(flips, below, edges),
         missing_left=np.zeros_like(flips),
     )
+
+
+def _sends_missing_left(tree: Tree) -> Array:
+    return np.logical_and(tree.left >= 0, tree.missing_left).astype(bool)
 
 
 def _is_large(trees: Sequence[Tree]) -> bool:

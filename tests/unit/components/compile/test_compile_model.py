@@ -174,7 +174,7 @@ def test_mirrored_splits_send_edges_and_missing_values_the_same_way(
     estimator: Any, tmp_path: Path
 ) -> None:
     random, names = np.random.default_rng(0), [PRICE, "count"]
-    steps = np.append(np.arange(-11, 12, 2) / 8, np.nan)  # the splits between them include 0
+    steps = np.append(np.arange(-10, 11, 2) / 8, np.nan)
     rows = pd.DataFrame(random.choice(steps, (400, 2)), columns=names)
     model = make_pipeline(make_column_transformer(("passthrough", names)), estimator)
     model.fit(rows, random.normal(10, size=len(rows)))
@@ -189,6 +189,22 @@ def test_mirrored_splits_send_edges_and_missing_values_the_same_way(
     assert tracks
     assert not any(any(one.ints) for one in tracks)
     assert_equal_answers(model, compiled, {name: random.choice(values, 4000) for name in names})
+
+
+@pytest.mark.slow
+def test_a_split_at_zero_does_not_depend_on_subnormal_numbers(tmp_path: Path) -> None:
+    random, names = np.random.default_rng(0), [PRICE, "count"]
+    steps = np.append(np.arange(-11, 12, 2) / 8, np.nan)
+    rows = pd.DataFrame(random.choice(steps, (400, 2)), columns=names)
+    model = HistGradientBoostingRegressor(max_iter=40, min_samples_leaf=2)
+    model.fit(rows, random.normal(size=len(rows)))
+
+    compile_and_load(model, build_contract(model, names), tmp_path)
+
+    nodes = onnx.load(tmp_path / ONNX_MODEL).graph.node
+    splits = [one.t for node in nodes for one in node.attribute if one.name == "nodes_splits"]
+    sizes = np.abs(np.concatenate(list(map(onnx.numpy_helper.to_array, splits))))
+    assert sizes[sizes < np.finfo(np.float64).tiny].max() == 0
 
 
 @pytest.mark.slow
