@@ -29,6 +29,12 @@ def raising_for_age_99(frame):
     return frame
 
 
+def overflowing_for_tiny_amounts(frame):
+    if np.isinf(1 / frame["amount"][frame["amount"] > 0]).any():
+        raise OverflowError
+    return frame
+
+
 def save_by_value(folder, model):
     """Like `write_model`, but include this file's functions in the pickle."""
     folder.mkdir(parents=True)
@@ -41,7 +47,8 @@ def save_by_value(folder, model):
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     folder = tmp_path_factory.mktemp("grpc")
-    model = make_pipeline(FunctionTransformer(raising_for_age_99), loan_model())
+    faults = map(FunctionTransformer, (raising_for_age_99, overflowing_for_tiny_amounts))
+    model = make_pipeline(*faults, loan_model())
     digest = loan_package(folder / "package", model, save=save_by_value)
     ledger = {"ledger": f"sqlite:///{folder / 'ledger.db'}", "spool": str(folder / "spool")}
     server = Server(
@@ -142,6 +149,12 @@ def test_a_bad_request_is_an_invalid_argument(stub):
     code, details = failure(stub, message(one_loan(age=7, region="mars")))
     assert code is grpc.StatusCode.INVALID_ARGUMENT
     assert_message(details, "age: ", " 7 ", 18, "region: ", "'mars'", "north, south, west")
+
+
+def test_an_extreme_value_is_an_invalid_argument(stub):
+    code, details = failure(stub, message(one_loan(amount=5e-324)))
+    assert code is grpc.StatusCode.INVALID_ARGUMENT
+    assert details.startswith("amount: row 0: ")
 
 
 def test_a_string_that_is_not_utf_8_is_an_invalid_argument(stub):

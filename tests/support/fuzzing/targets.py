@@ -13,7 +13,6 @@ from types import SimpleNamespace
 import numpy as np
 import orjson
 import pandas as pd
-from sklearn.dummy import DummyClassifier
 from sluice_core.api.stream import Stream
 from sluice_ledger.api_types import EVENTS, LABELS
 from sluice_ledger.records import Prediction, Target
@@ -39,9 +38,10 @@ ROW = {
     "region": "north",
     "member": True,
     "at": "2026-01-02T03:04:05Z",
+    "debt": 2.5,
     "plan": "gold",
 }
-_TYPES = ("FP64", "INT64", "BYTES", "BOOL", "BYTES", "BYTES")
+_TYPES = ("FP64", "INT64", "BYTES", "BOOL", "BYTES", "FP64", "BYTES")
 TENSORS = [
     {"name": name, "shape": [1], "datatype": kind, "data": [value]}
     for (name, value), kind in zip(ROW.items(), _TYPES, strict=True)
@@ -101,13 +101,29 @@ def _open_ledger(folder: Path, stack: ExitStack) -> SqliteLedger:
     return ledger
 
 
+class NarrowModel:
+    """Fails like a forest beyond 32-bit floats, and like pandas beyond nanosecond timestamps."""
+
+    classes_ = np.array([0, 1])
+    is_argmax = True
+
+    def predict(self, frame):
+        if np.abs(frame["debt"].to_numpy()).max() > float(np.finfo(np.float32).max):
+            raise OverflowError
+        frame["at"].array.as_unit("ns")
+        return np.zeros(len(frame), dtype=int)
+
+    def predict_proba(self, frame):
+        return np.eye(2)[self.predict(frame)]
+
+
 class Requests:
-    """A model that cannot fail, so that every 5xx is the server's fault."""
+    """A model that fails only on extreme values, so that every 5xx is the server's fault."""
 
     seeds = (
         *map(encode, (ROW, [ROW, ROW], {"inputs": TENSORS, "id": "a"})),
         encode(
-            {"instances": [[*ROW.values()][:5]], "id": "a", "outputs": [{"name": "probabilities"}]}
+            {"instances": [[*ROW.values()][:6]], "id": "a", "outputs": [{"name": "probabilities"}]}
         ),
         encode({"instances": [{name: {"0": one} for name, one in ROW.items()}], "params": {}}),
         encode({"inputs": {name: [one] for name, one in ROW.items()}}),
@@ -136,10 +152,15 @@ class Requests:
     )
 
     def __init__(self, folder: Path, stack: ExitStack):
-        columns = (*LOAN_COLUMNS.columns, Column(name="at", type=ColumnType.TIMESTAMP))
+        columns = (
+            *LOAN_COLUMNS.columns,
+            Column(name="at", type=ColumnType.TIMESTAMP),
+            Column(name="debt", type=ColumnType.FLOAT),
+        )
         contract = Contract(input=Schema(columns=columns), target=TARGET, classes=("0", "1"))
-        profile = profile_frame(loans().assign(at=pd.Timestamp("2026-01-01")), contract.profiled)
-        write_model(package := folder / "package", DummyClassifier().fit(np.eye(2), [0, 1]))
+        rows = loans().assign(at=pd.Timestamp("2026-01-01"), debt=2.5)
+        profile = profile_frame(rows, contract.profiled)
+        write_model(package := folder / "package", NarrowModel())
         write_segments(package)
         seal(package, contract=contract, profile=profile, lineage={}, metrics={}, card="")
         model = ServedModel(

@@ -11,8 +11,10 @@ import pandas as pd
 import pyarrow as pa
 from sluice_base.text import Text
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
+from sluice_package.extreme_values import ExtremeValueFinder
 from sluice_package.model_loader import UnusableModelError, format_versions
 from sluice_package.package import ModelPackage
+from sluice_package.portable.columns import Columns
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.predictor import NoAnswerError, Predictor, load_predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
@@ -61,6 +63,7 @@ class BatchModel:
         self._lookup_columns = [column for column in lookup if column.name not in names]
         self.reference = Reference.from_package(package)
         self.predictor = load_predictor(package, compiled=not _is_original_faster(package))
+        self._extremes = ExtremeValueFinder(package.contract.input, package.profile)
         numbers = [CONFIDENCE] if self.predictor.has_confidence else []
         numbers += ["lower", "upper"] if self.predictor.has_interval else []
         if probabilities and not self.predictor.has_confidence:
@@ -106,7 +109,20 @@ class BatchModel:
                 if half := len(some) // 2:
                     waiting += [some.iloc[half:], some.iloc[:half]]
                 else:
-                    refusals.add_row(int(some.index[0]), str(error))
+                    refusals.add_row(int(some.index[0]), self._explain(some, error))
+
+    def _explain(self, row: pd.DataFrame, error: NoAnswerError) -> str:
+        """Return why the model failed on one row, naming the column of an extreme value."""
+        columns = {name: row[name].to_numpy() for name in row.columns}
+        problem = self._extremes.find(columns, self._can_predict)
+        return str(error) if problem is None else f"{problem.field}: {problem.text}"
+
+    def _can_predict(self, columns: Columns) -> bool:
+        try:
+            self._ask(pd.DataFrame(dict(columns)))
+        except NoAnswerError:
+            return False
+        return True
 
     def _ask_in_parts(self, rows: pd.DataFrame) -> list[pa.Table]:
         """Split the rows across threads for a compiled model. An original uses its own."""

@@ -185,7 +185,8 @@ class Predictor(BasePredictor):
                 f" {len(predictions.predictions)} instead of {len(frame)}",
                 code="LengthMismatch",
             )
-        if self._classes is None and not np.isfinite(predictions.predictions).all():
+        numbers = predictions.predictions if self._classes is None else predictions.probabilities
+        if numbers is not None and not np.isfinite(numbers).all():
             raise NoAnswerError(
                 "the model returned a number that is not finite", code="NonFinitePrediction"
             )

@@ -9,6 +9,7 @@ from unicodedata import category
 
 from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
+from sluice_package.extreme_values import ExtremeValueFinder
 from sluice_package.objective import Objective, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns, count_rows
@@ -84,6 +85,7 @@ class ModelService:
     """The contract for clients, whose inputs exclude the features that are looked up."""
     parser: RequestParser
     predictor: BasePredictor
+    extremes: ExtremeValueFinder
     guard: OutputGuard
     metrics: RequestMetrics
     histogram: InputHistogram
@@ -130,6 +132,7 @@ class ModelService:
             contract=package.request_contract,
             parser=parser,
             predictor=predictor,
+            extremes=ExtremeValueFinder(contract.input, package.profile),
             guard=OutputGuard(package, predictor, settings.deployment, settings.revision),
             metrics=RequestMetrics(settings.deployment, settings.revision),
             histogram=register_histogram(settings, InputHistogram(package.profile, contract)),
@@ -173,9 +176,7 @@ class ModelService:
                 return CompletedInputs(sent)
             return self.lookup.complete(request.inputs, sent)
         except RejectedRequestError as error:
-            if (traffic := self._select_traffic(identity)) is not None:
-                fields = (problem.field for problem in error.problems)
-                traffic.record_refusal(self.parser.count_rows(request.inputs), fields, time.time())
+            self._record_refusal(request, identity, error.problems)
             raise
 
     def predict(
@@ -192,7 +193,8 @@ class ModelService:
             inputs: The result of `read_inputs`, if the caller already has it.
 
         Raises:
-            RejectedRequestError: The request violates the contract.
+            RejectedRequestError: The request violates the contract, or has an extreme value that
+                the model cannot predict.
             FailedModelError: The prediction failed.
         """
         columns, features = inputs or self.read_inputs(request, identity)
@@ -202,9 +204,21 @@ class ModelService:
             subjects = self.subjects.find(identity, request.inputs, count_rows(columns))
             self.histogram.add(columns, copy=False)
             segments = self.tagger.tag(request.inputs, columns) if self.recorder else None
-        answer = predict_columns(self.predictor, columns)
+        try:
+            answer = predict_columns(self.predictor, columns)
+        except FailedModelError as error:
+            if (problem := self.find_extreme_value(columns, error)) is None:
+                raise
+            self._record_refusal(request, identity, [problem])
+            raise RejectedRequestError([problem]) from None
         extras = self.traffic.inputs.read_extras(request.inputs) if self.traffic else None
         return PredictedRows(columns, answer, segments, features, subjects, extras)
+
+    def find_extreme_value(self, columns: Columns, error: Exception) -> RequestProblem | None:
+        """Return the value that caused a failed prediction, or None if the model is at fault."""
+        if isinstance(error.__cause__, MemoryError):  # more calls could end the process
+            return None
+        return self.extremes.find(columns, self._can_predict)
 
     def respond(self, request: Request, identity: RequestIdentity, rows: PredictedRows) -> Response:
         """Record the unmodified predictions, and build the response.
@@ -245,6 +259,20 @@ class ModelService:
                 recorder.close()
         if self.lookup is not None:
             self.lookup.close()
+
+    def _can_predict(self, columns: Columns) -> bool:
+        try:
+            predict_columns(self.predictor, columns)
+        except FailedModelError:
+            return False
+        return True
+
+    def _record_refusal(
+        self, request: Request, identity: RequestIdentity, problems: Sequence[RequestProblem]
+    ) -> None:
+        if (traffic := self._select_traffic(identity)) is not None:
+            fields = (problem.field for problem in problems)
+            traffic.record_refusal(self.parser.count_rows(request.inputs), fields, time.time())
 
     def _record(
         self, identity: RequestIdentity, rows: PredictedRows, tags: dict[str, list[str]] | None

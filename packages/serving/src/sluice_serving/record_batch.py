@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from sluice_ledger.records import canonical_text
 from sluice_ledger.segments import REPLACED_KEY
+from sluice_package.portable.columns import Columns, count_rows
 
 from sluice_serving.errors import (
     FailedModelError,
@@ -25,7 +26,7 @@ from sluice_serving.limits import check_rows
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.output_guard import CheckedAnswer
-from sluice_serving.predictor import predict_columns
+from sluice_serving.predictor import Predictions, predict_columns
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.request_parser import Inputs
 from sluice_serving.response import CONFIDENCE, LOWER, PREDICTION, UPPER
@@ -113,7 +114,7 @@ class BatchScorer:
 
         def predict(part: Sequence[int]) -> PredictedRows:
             columns, features = (inputs if part is rows else None) or self._read(part)
-            answer = predict_columns(self._service.predictor, columns)
+            answer = self._predict(columns)
             records = self._select(part)
             segments = self._service.tagger.tag(records, columns)
             subjects = self._service.subjects.find_default(records, len(part))
@@ -150,6 +151,16 @@ class BatchScorer:
             if has_progress and time.monotonic() > self._deadline:
                 return
             yield from self._isolate(rows[start : start + size], call)
+
+    def _predict(self, columns: Columns) -> Predictions:
+        """Diagnose a failure only once `_isolate` has narrowed it down to one record."""
+        try:
+            return predict_columns(self._service.predictor, columns)
+        except FailedModelError as error:
+            is_single = count_rows(columns) == 1
+            if is_single and (problem := self._service.find_extreme_value(columns, error)):
+                raise RejectedRequestError([problem]) from None
+            raise
 
     def _select(self, rows: Sequence[int]) -> StreamRows:
         return StreamRows(_pick(self._batch.records, rows), self._service.contract.input.columns)
