@@ -30,6 +30,7 @@ from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetri
 
 CONFIDENCE: Final = 0.95
 SQUARED: Final = (RegressionMetric.ROOT_MEAN_SQUARED_ERROR, RegressionMetric.R2)
+ON_PROBABILITIES: Final = (Metric.BRIER, Metric.LOG_LOSS, Metric.ROC_AUC, Metric.AVERAGE_PRECISION)
 COMPARED: Final[tuple[AnyMetric, ...]] = (
     Metric.BRIER,
     RegressionMetric.ROOT_MEAN_SQUARED_ERROR,
@@ -66,6 +67,15 @@ class ConstantAnswer:
     def choose(self, metric: AnyMetric) -> AnyPredictions:
         """Return the constant predictions that are best for this metric."""
         return self.mean if self.mean is not None and metric in SQUARED else self.usual
+
+    def describe(self, metric: str) -> str:
+        """Return what the baseline predicts when it is scored on this metric."""
+        if metric in ON_PROBABILITIES:
+            return "the class shares as probabilities"
+        if self.mean is None:
+            return self.text
+        name, constant = ("mean", self.mean) if metric in SQUARED else ("median", self.usual)
+        return f"the {name} {format_value(float(constant.predicted[0]))}"
 
     def measure(self, names: Iterable[str]) -> Baseline:
         """Compute those of the named metrics that are defined for a constant."""
@@ -130,10 +140,12 @@ def check_baseline(
     else:
         relation, state = "is better than", CheckState.PASSED
     values = ", ".join(
-        f"{name} {format_value(metrics[name])} vs. {format_value(baseline[name])}" for name in names
+        f"{name} {format_value(metrics[name])} vs. {format_value(baseline[name])}"
+        f" ({constant.describe(name)})"
+        for name in names
     )
     advice = "" if state is CheckState.PASSED else f"; {remedy}"
-    reason = f"this model {relation} a constant baseline ({constant.text}): {values}{advice}"
+    reason = f"this model {relation} a constant baseline: {values}{advice}"
     return CheckResult(name="baseline", state=state, reason=reason)
 
 
@@ -148,10 +160,10 @@ def _find_shortfall(said: AnyPredictions, constant: ConstantAnswer, rule: Baseli
     if interval.low > rule.margin:
         return ""
     return (
-        f"the model does not clearly beat a constant baseline ({constant.text}): {rule.metric} "
-        f"improves by {interval.low:+.4f} to {interval.high:+.4f} ({rule.confidence:.0%} "
-        f"interval), but the whole interval must be above {rule.margin:g}; improve the model, or "
-        "hold out more rows"
+        f"the model does not clearly beat a constant baseline ({constant.describe(rule.metric)}): "
+        f"{rule.metric} improves by {interval.low:+.4f} to {interval.high:+.4f} "
+        f"({rule.confidence:.0%} interval), but the whole interval must be above {rule.margin:g}; "
+        "improve the model, or hold out more rows"
     )
 
 
