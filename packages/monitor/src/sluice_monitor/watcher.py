@@ -57,7 +57,7 @@ class Watcher:
         """Return the current assessment. Unchecked signals are unknown, with a reason."""
         passed, self._polled_at = poll.uptime - self._polled_at, poll.uptime
         if not deployment.stable.name:
-            return assess_unknown("NoRevision", "Monitoring starts with the first stable revision")
+            return assess_unknown("NoRevision", "The monitor has not checked a stable revision yet")
         if poll.error:
             return assess_unknown("LedgerUnavailable", poll.error)
         try:

@@ -147,7 +147,8 @@ class ImportOutcome:
     def describe(self) -> list[str]:
         """Return the result as lines of text, of which the last is the next step."""
         next_step = _format_next_step(self.package, self.version, self.settings)
-        compared = [f"champion: {self.champion.describe()}"] if self.champion else []
+        found = self.champion  # any other result is already among the warnings
+        compared = [f"champion: {found.describe()}"] if found and found.passed else []
         return [*_describe(self.made, self.package), *compared, next_step]
 
 

@@ -172,7 +172,7 @@ def write_deployment(
 
 def format_next_steps(target: Target, name: str, file: Path, *, needs_token: bool) -> str:
     """Return the commands that serve a new deployment file."""
-    steps: list[tuple[str, ...]] = [("up",)] if target.traits.needs_start else []
+    steps: list[tuple[str, ...]] = [] if choose_installation(target).is_running() else [("up",)]
     steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
     return f"created {file}; run " + join_texts(", then ", hints)
