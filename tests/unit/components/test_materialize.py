@@ -9,8 +9,10 @@ from kfp.dsl import Artifact, Model
 from sluice_components.environment import source_digest
 from sluice_components.materialize.stage import fill_views
 from sluice_components.materialize.step import fill, materialize
-from sluice_components.materialize.views import list_project_views
+from sluice_components.materialize.views import OnlineView, list_project_views
 from sluice_components.project.load import load_project
+from sluice_components.project.source import Source
+from sluice_features.definition import Key, Latest, ViewSpec
 from sluice_features.online import STORE_VARIABLE, StoreError, open_store
 from support.features.projects import write_package, write_project
 from support.house import ROOT, snippets
@@ -46,6 +48,25 @@ def test_one_fill_records_the_key_names_of_all_users_of_a_view(tmp_path):
     with open_store(f"sqlite:///{tmp_path}/store.db") as store:
         (result,) = fill_views(store, [view, renamed])
     assert result.status.key_aliases == keys
+
+
+@pytest.mark.parametrize(
+    "content", ["", "key,value\n1,2\n1,3\n", "key,value\n1,2\n2,x\n", "key,value\n,2\n"]
+)
+def test_a_failed_fill_names_the_view_once(tmp_path, content):
+    (tmp_path / "view 1.csv").write_text(content)
+    spec = ViewSpec(
+        name="plans",
+        source="{}",
+        types={"key": "integer", "value": "integer"},
+        keys=(Key(name="key", column="key"),),
+        latest=(Latest(name="value", column="value"),),
+    )
+    view = OnlineView(spec=spec, source=Source(path="view 1.csv"), base=str(tmp_path))
+    with open_store(f"sqlite:///{tmp_path}/store.db") as store:
+        (result,) = fill_views(store, [view])
+    assert str(result.error).startswith("view ")
+    assert str(result.error).count("plans") == 1
 
 
 def test_caches_and_lineages_depend_on_the_code_that_computes_features():

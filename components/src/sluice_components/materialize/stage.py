@@ -22,6 +22,7 @@ from sluice_package.package import ModelPackage
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.ingest.open_source import open_source, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.views.errors import add_view_name
 from sluice_components.ingest.views.events import load_events
 from sluice_components.ingest.views.findings import collect_view_warnings
 from sluice_components.materialize.erased_keys import (
@@ -256,5 +257,4 @@ def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:
             return load_events(session, view.source, view.spec, view.base), snapshot
     except DataError as error:
         message = error.without_data if view.is_personal else get_text(error)
-        named = message if message.startswith("view ") else f"view {view.spec.name}: " + message
-        raise type(error)(named, code=error.code) from None
+        raise type(error)(add_view_name(view.spec.name, message, error), code=error.code) from None

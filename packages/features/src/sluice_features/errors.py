@@ -1,6 +1,7 @@
 """The errors of feature views."""
 
 import errno
+from collections.abc import Mapping
 from typing import Final
 
 from sluice_base.errors import CodedError
@@ -14,8 +15,14 @@ class FeatureError(CodedError):
     """Base class. The message names the view or table, the cause and the remedy."""
 
     def __init__(
-        self, message: str, *, code: str = "", hint: str = "", without_data: str = ""
+        self,
+        message: str,
+        *,
+        code: str = "",
+        hint: str = "",
+        without_data: str = "",
+        params: Mapping[str, str] | None = None,
     ) -> None:
-        super().__init__(message, code=code, hint=hint)
+        super().__init__(message, code=code, hint=hint, params=params)
         self.without_data = without_data or get_text(self)
         """The message without cell values, for tables with personal data."""

@@ -25,6 +25,7 @@ def parse_spec(fields: Mapping[str, Any], digest: str) -> ViewSpec:
             f"view {fields.get('name')!r}: this version of Sluice does not support its definition",
             hint="use the version that trained the model, or train it again",
             code="UnsupportedView",
+            params={"view": str(fields.get("name"))},
         )
     return spec
 

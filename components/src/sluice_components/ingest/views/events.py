@@ -105,7 +105,7 @@ def _load(
         opened.files = list(map(select_history, opened.files))
     stored = [name for name in spec.types if name != ROW_POSITION]
     columns = converter.records.columns if converter.records else stored
-    with convert_feature_errors(where):
+    with convert_feature_errors(where, spec.name):
         if isinstance(session, ClusterEngine):
             tasks = SourceTasks(session, opened, columns)
             session.add_files(table, converter.convert_in_tasks(tasks, session.scratch()))
@@ -179,6 +179,7 @@ class _Converter:
     ) -> None:
         """Take the subject column and its test, if the rows of erased subjects are left out."""
         self._source, self._spec, self._where = source, spec, name_view(source, spec)
+        self._params = {"view": spec.name}
         self._subject, self.erased_rows = subject, 0
         self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
         self._zones = defaultdict[str, set[bool]](set)
@@ -217,6 +218,7 @@ class _Converter:
                     f"{self._where}: the column {name!r} is empty in every row, so no event counts",
                     hint="export the table again, or use another column",
                     code="ViewMatchesNothing",
+                    params=self._params,
                 )
 
     def report_skipped(self, files: Sequence[TableFile]) -> None:
@@ -242,6 +244,7 @@ class _Converter:
                 f"{self._where}: the disk of {gettempdir()} is full",
                 hint="free some space, or set TMPDIR to a folder on a larger disk",
                 code="SpillDiskFull",
+                params=self._params,
             ) from error
 
     def convert_in_tasks(self, tasks: SourceTasks, folder: Path) -> list[str]:
@@ -321,7 +324,11 @@ class _Converter:
         self, cells: pa.ChunkedArray, name: str, written: SettledFormat
     ) -> pa.ChunkedArray:
         where = f"{self._where}: the column {name!r}"
-        found = convert_without_doubt(cells, self._types[name], where, written)
+        try:
+            found = convert_without_doubt(cells, self._types[name], where, written)
+        except ContractError as error:
+            error.params |= self._params
+            raise
         if found.unreadable.null_count < len(found.unreadable):
             self._require_missing(name, found.unreadable, where)
         return found.values
@@ -334,6 +341,7 @@ class _Converter:
                     hint="state its format under the view's source, such as `dates` or `decimal`,"
                     " or set `bad_records: skip` to leave such records out",
                     code="UnreadableEvent",
+                    params=self._params,
                 )
             self._skipped[one.reason] += 1
             self._examples.setdefault(one.reason, one)
@@ -360,6 +368,7 @@ class _Converter:
             f"{fault}: {cell!r}; {find_deciding_key(cell, kind) or remedy}",
             without_data=f"{fault}; {remedy}",
             code="UnreadableEvent",
+            params=self._params,
         )
 
     def _add_zones(self, name: str, has_zones: Iterable[bool]) -> None:
@@ -371,6 +380,7 @@ class _Converter:
                 " their order is unknown",
                 hint="write all of them with an offset, or set `timezone` under the source",
                 code="MixedTimeZones",
+                params=self._params,
             )
 
 
@@ -387,4 +397,5 @@ def _require_unique_keys(session: SqlSession, spec: ViewSpec, table: str, where:
             f"{where}: the key {key} {fault}",
             without_data=f"{where}: a key of {', '.join(names)} {fault}",
             code="DuplicateJoinKey",
+            params={"view": spec.name},
         )

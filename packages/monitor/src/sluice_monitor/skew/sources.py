@@ -5,6 +5,7 @@ from contextlib import ExitStack
 from functools import cached_property
 
 from sluice_components.errors import ComponentError, DataError, SourceError
+from sluice_components.ingest.views.errors import add_view_name
 from sluice_components.ingest.views.history import open_session
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
@@ -44,10 +45,11 @@ class OfflineViews:
         except (ComponentError, FeatureError) as error:
             hides = is_personal and isinstance(error, DataError | FeatureError)
             message = getattr(error, "without_data", str(error)) if hides else str(error)
+            message = add_view_name(view.name, message, error)
         except Exception as error:  # noqa: BLE001 - any reader may fail, and may quote a cell
-            message = f"unexpected {type(error).__name__}{'' if is_personal else f': {error}'}"
-        is_named = message.startswith("view ")
-        raise UnreadableViewError(message if is_named else f"view {view.name}: {message}")
+            cause = "" if is_personal else f": {error}"
+            message = f"view {view.name}: unexpected {type(error).__name__}{cause}"
+        raise UnreadableViewError(message)
 
     @cached_property
     def _session(self) -> SqlSession:
