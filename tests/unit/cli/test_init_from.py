@@ -26,6 +26,17 @@ def test_a_table_becomes_a_project_that_loads(tmp_path):
     assert load_project(tmp_path / "sluice.yaml").target.column == "ill"
 
 
+@pytest.mark.parametrize(("target", "has_advice"), [((), True), (("--target", "ill"), False)])
+def test_only_a_finding_about_an_option_explains_how_to_start_again(tmp_path, target, has_advice):
+    rows = (f"{20 + n},{'yes' if n % 3 else 'no'}\n" for n in range(60))
+    (tmp_path / "ward.csv").write_text(f"age --years,ill\n{''.join(rows)}")
+
+    written = sluice(tmp_path, "init", "ward", "--from", "ward.csv", *target)
+
+    assert written.returncode == 0, written.stderr
+    assert ("to use other options" in written.stdout) is has_advice
+
+
 @pytest.mark.parametrize(
     ("key", "text"),
     [("decimal", ","), ("separator", "|"), ("dates", "%d.%m.%Y"), ("sheet", "2026")],

@@ -11,6 +11,7 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
 import pandas as pd
+from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.giveaways import is_related
@@ -86,8 +87,10 @@ def remove_unknown(
         more = f" and {len(left) - _SHOWN} more" if len(left) > _SHOWN else ""
         names = ", ".join(name or "the row count" for name in left[:_SHOWN]) + more
         warnings.append(
-            f"{table.source.title}: left out {names}, because {risk.reason}; if the values are "
-            f"known at prediction time, pass --assume-known {table.name} (or {table.name}.COLUMN)"
+            f"{table.source.title}: left out {names}, because "
+            + risk.reason
+            + Text("; if the values are known at prediction time, pass {--assume-known}")
+            + f" {table.name} (or {table.name}.COLUMN)"
         )
     link = proposal.link
     has_children = link.main.is_unique and not link.other.is_unique and is_own_id(main, link.main)
@@ -124,7 +127,7 @@ def _find_snapshot_risk(
         return _Risk("", lambda _: True)
     if not link.other.is_unique:
         return _Risk(
-            f"{_explain_no_time(main, time, table)}, so later rows could leak the outcome",
+            _explain_no_time(main, time, table) + ", so later rows could leak the outcome",
             lambda _: False,
         )
     if _does_presence_tell(main, proposal, target):
@@ -142,10 +145,11 @@ def _explain_no_time(main: Table, time: ColumnProfile | None, table: Table) -> s
     columns = lacking.profile.columns
     odd = (c.name for c in columns if is_time_name(c.name) and c.type is not ColumnType.TIMESTAMP)
     advice = "" if lacking.source.dates else next(odd, "")
+    example = " (if that is {}, state its format, as in {--source dates=%y%m%d})"
     return (
         f"{'the table' if time else main.source.title} has no column with the creation time"
-        + ("" if time or advice else " (name one with --time)")
-        + (advice and f" (if that is {advice}, state its format, as in --source dates=%y%m%d)")
+        + ("" if time or advice else Text(" (name one with {--time})"))
+        + (advice and Text(example, advice))
     )
 
 

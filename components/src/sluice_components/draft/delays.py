@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.text import Text
 from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.draft.links import Table
@@ -51,7 +52,7 @@ def choose_delay(rows: RowTimes, table: Table, known: ColumnProfile) -> Delay:
         reasons.append(
             f"{here} has {'an absolute time' if has_zone else 'no time zone'}, unlike {there}, so "
             f"{effect}; pass the zone in which {(rows.column if has_zone else known).name} was "
-            "recorded with --source timezone=ZONE"
+            + Text("recorded with {--source timezone=ZONE}")
         )
     return Delay(_format_length(seconds) if seconds and not risk else "", reasons)
 

@@ -73,6 +73,8 @@ class Draft:
     findings: tuple[str, ...]
     objective: DraftedObjective | None = None
     """None if the text was not drafted from a table."""
+    file: str = ""
+    """The name of the user's file that has exactly this text, if there is one."""
 
 
 def draft_project(
@@ -371,7 +373,7 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
             held = "; the latest rows are held out" if _is_temporal(roles) else ""
             yield f"{role.column.name}: the time column{', and a feature' * learns_time}{held}"
         elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.PERSONAL, Use.NONE}:
-            yield f"{role.column.name}: {_tell_use(role)}"
+            yield f"{role.column.name}: " + _tell_use(role)
         if role.column.odd and role.use not in {Use.NONE, Use.PERSONAL}:
             cell, count = role.column.odd[0]
             yield (
@@ -406,7 +408,7 @@ def _tell_goal(goal: Goal) -> str:
 
 def _tell_use(role: Role) -> str:
     if role.use is Use.NONE:
-        return f"not used, {role.reason}"
+        return "not used, " + role.reason
     return {
         Use.ID: "an ID, not a feature",
         Use.KEY: "links another table, not a feature",

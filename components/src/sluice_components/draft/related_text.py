@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use
@@ -60,9 +61,10 @@ def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]
     """Yield how each table is used, or why it is not."""
     dates = [r for r in roles if r.column.type is ColumnType.TIMESTAMP and not r.is_added]
     for role in (role for role in dates if role.use is Use.TIME and len(dates) > 1):
-        yield (
-            f"other tables are read as of {role.column.name}; if the prediction is made at "
-            "another time, name its column with --time"
+        yield Text(
+            "other tables are read as of {}; if the prediction is made at another time, name its"
+            " column with {--time}",
+            role.column.name,
         )
     for proposal in related.proposals:
         link, settings = proposal.link, proposal.settings

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use
@@ -36,9 +37,10 @@ def remove_overwritten(
         if is_state(one) or (UPDATE.search(later) and is_counter_name(one.name))
     }
     suspects.update(find_suspects(sample, target, own))
-    reason = (
-        f"probably set after the outcome, because rows are updated (see {later}); if it is known "
-        "at prediction time, pass its name to --assume-known"
+    reason = Text(
+        "probably set after the outcome, because rows are updated (see {}); if it is known at"
+        " prediction time, pass its name to {--assume-known}",
+        later,
     )
     return [
         replace(r, use=Use.NONE, reason=reason) if r.column.name in suspects else r for r in roles

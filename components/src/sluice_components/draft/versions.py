@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
+from sluice_base.text import Text
 from sluice_topics.metadata import CHANGED_AT, KEY
 
 from sluice_components.draft.links import Table
@@ -47,9 +48,9 @@ def flag_changed(
     # Compare with the last version before the outcome, or with the first if none is known.
     early = keys[find_outdated(target)] if target in versions.column_names else keys[:0]
     before = (early.drop_duplicates(keep="last") if len(early) else keys.drop_duplicates()).index
-    flaw = (
+    flaw = Text(
         "updated after the outcome, which can leak it; if its last value is known at prediction "
-        "time, pass its name to --assume-known"
+        "time, pass its name to {--assume-known}"
     )
     columns = (
         replace(one, flaw=flaw)

@@ -451,7 +451,7 @@ class SampleTable:
                 doubt.cell,
                 doubt.reading,
                 doubt.other,
-                Option("--source", doubt.key.replace(": ", "=", 1)),
+                Option("--source", f"{doubt.key}={doubt.value}"),
             )
         for one in self.features:
             words = (word for word in self.format.missing if word != one.input.missing_text)

@@ -73,13 +73,15 @@ class Doubt:
     """The alternative interpretation."""
     key: str
     """The source setting that selects the alternative."""
+    value: str
+    """The value of that setting, as YAML."""
 
     @override
     def __str__(self) -> str:
         """Describe the ambiguity in one sentence."""
         return (
             f"{self.column}: {self.cell!r} is read as {self.reading}; if it is {self.other}, set "
-            f"`{self.key}` under `source`"
+            f"`{self.key}: {self.value}` under `source`"
         )
 
 
@@ -578,7 +580,8 @@ def _number_doubts(columns: Sequence[_Column], style: NumberStyle) -> Iterator[D
                     cell=cell,
                     reading=whole if is_thousand else decimal,
                     other=decimal if is_thousand else whole,
-                    key=f'decimal: "{style.other}"',
+                    key="decimal",
+                    value=f'"{style.other}"',
                 )
 
 
@@ -595,7 +598,8 @@ def _settle_dates(columns: Sequence[_Column], found: TableFormat) -> tuple[str |
             cell=column.examples["/"],
             reading="day first",
             other="month first",
-            key="dates: month-first",
+            key="dates",
+            value="month-first",
         )
         for column in columns
         if column.dates.is_open and column.find_type("day-first") is ColumnType.TIMESTAMP
@@ -612,7 +616,8 @@ def _find_code_doubts(columns: Sequence[_Column], found: TableFormat) -> Iterato
             cell=_NAMIBIA,
             reading="a missing value",
             other="a code like the others",
-            key=f"missing: {json.dumps(_OTHER_WORDS)}",
+            key="missing",
+            value=json.dumps(_OTHER_WORDS),
         )
 
 

@@ -87,6 +87,11 @@ def get_text(error: BaseException) -> str:
             return str(error)
 
 
+def names_option(text: str) -> bool:
+    """Return whether a message refers to an option of the current command."""
+    return isinstance(text, Text) and any(isinstance(part, Option) for part in text.parts)
+
+
 def format_part(part: Part) -> str:
     """Return a part as the command line and the console show it."""
     match part:

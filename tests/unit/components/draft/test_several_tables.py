@@ -7,6 +7,7 @@ from random import Random
 import pandas as pd
 import pyarrow as pa
 import pytest
+from sluice_base.text import names_option
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ContractError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table
@@ -235,6 +236,7 @@ def test_only_fixed_attributes_of_a_table_without_history_are_used(tmp_path):
     assert [
         line.partition("--assume-known ")[2].split()[0] for line in findings if "left out" in line
     ] == ["customers", "items"]
+    assert all(names_option(line) for line in findings if " --" in line)
 
 
 def test_a_misspelt_name_is_not_assumed_to_be_known(tmp_path):

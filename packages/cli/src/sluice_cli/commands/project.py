@@ -150,6 +150,7 @@ def _write_draft(
     time: str | None,
 ) -> None:
     from sluice.services.project import write_draft
+    from sluice_base.text import names_option
 
     from sluice_cli.output import console
 
@@ -157,7 +158,7 @@ def _write_draft(
         findings := write_draft(name, file, source, target, others, known=known, time=time)
     ):
         console.print(finding, markup=False, soft_wrap=True)
-    if any(" --" in finding for finding in findings):
+    if any(map(names_option, findings)):
         console.print(
             f"to use other options, delete {file} and run `sluice init` again", markup=False
         )
