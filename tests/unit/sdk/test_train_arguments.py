@@ -144,6 +144,20 @@ def test_a_project_in_flow_style_can_be_changed(tmp_path):
     assert (found.project.seed, found.project.features.names) == (3, ("age", "plan"))
 
 
+@pytest.mark.parametrize(
+    ("text", "config", "start"),
+    [
+        ("sed: 1", {}, "mine.yaml:1:1: "),
+        ("sed: 1", {"seed": 3}, "[a-z]+: "),
+        ("name: [", {"seed": 3}, r"mine.yaml:\d:\d: invalid YAML"),
+    ],
+)
+def test_errors_have_only_line_numbers_of_the_users_file(tmp_path, text, config, start):
+    (file := tmp_path / "mine.yaml").write_text(text)
+    with pytest.raises(ProjectError, match=f"^{start}"):
+        prepare_project(read_draft(file), tmp_path, config, {})
+
+
 def test_a_saved_project_has_its_data_and_never_replaces_another(tmp_path):
     base, to = tmp_path / "workspace", tmp_path / "project"
     text = infer(ROWS, base).text

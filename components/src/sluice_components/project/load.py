@@ -77,11 +77,4 @@ def _sort_problems(document: Document, problems: Iterable[Problem]) -> list[Prob
 
 def format_problems(document: Document, problems: Iterable[Problem]) -> str:
     """Format the problems, one per line, in file order."""
-    placed = [
-        (document.find_position(problem.path), problem.message)
-        for problem in _sort_problems(document, problems)
-    ]
-    return "\n".join(
-        f"{document.file}:{place.line}:{place.column}: {place.path}: {message}"
-        for place, message in placed
-    )
+    return "\n".join(map(document.format_problem, _sort_problems(document, problems)))

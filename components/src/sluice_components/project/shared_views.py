@@ -44,8 +44,7 @@ class InlinedViews:
 
 
 def _locate(document: Document, place: int, problem: Problem) -> Problem:
-    at = document.find_position(problem.path[2:])
-    message = f"{document.file}:{at.line}:{at.column}: {at.path}: {problem.message}"
+    message = document.format_problem(replace(problem, path=problem.path[2:]))
     return replace(problem, path=("views", place, "use"), message=message)
 
 

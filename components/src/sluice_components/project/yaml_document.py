@@ -64,6 +64,14 @@ class Document:
     """The file name shown in messages."""
     root: yaml.Node
     values: dict[str, Any]
+    shows_lines: bool = True
+    """False for a generated text, whose line numbers would mislead the user."""
+
+    def format_problem(self, problem: Problem) -> str:
+        """Return the message of a problem, after its position and its key."""
+        at = self.find_position(problem.path)
+        place = f"{self.file}:{at.line}:{at.column}: " if self.shows_lines else ""
+        return f"{place}{at.path}: {problem.message}"
 
     def find_position(self, path: KeyPath) -> FilePosition:
         """Return the position of a key path, or of its parent if the key is missing.
@@ -92,7 +100,7 @@ def read_document(file: Path) -> Document:
     return parse_document(read_text(file), file.name)
 
 
-def parse_document(text: str, name: str) -> Document:
+def parse_document(text: str, name: str, *, shows_lines: bool = True) -> Document:
     """Parse YAML whose top level is a mapping. Messages refer to it by `name`.
 
     Raises:
@@ -110,14 +118,16 @@ def parse_document(text: str, name: str) -> Document:
             f"{name}: a value cannot be read: {error}", code="InvalidYaml"
         ) from error
     except yaml.YAMLError as error:
-        raise ProjectError(_syntax_message(name, error), code="InvalidYaml") from error
+        message = _syntax_message(name, error, shows_lines=shows_lines)
+        raise ProjectError(message, code="InvalidYaml") from error
     if root is None or not isinstance(values, dict):
+        place = f"{name}:1:1: " if shows_lines else ""
         raise ProjectError(
-            f"{name}:1:1: not a project file; it must be a mapping with keys such as `name:` "
+            f"{place}not a project file; it must be a mapping with keys such as `name:` "
             "and `source:`; `sluice init` creates an example",
             code="NotAMapping",
         )
-    return Document(file=name, root=root, values=values)
+    return Document(file=name, root=root, values=values, shows_lines=shows_lines)
 
 
 def parse_value(text: str) -> Any:
@@ -176,12 +186,13 @@ def read_text(file: Path) -> str:
         ) from error
 
 
-def _syntax_message(file: str, error: yaml.YAMLError) -> str:
+def _syntax_message(file: str, error: yaml.YAMLError, *, shows_lines: bool) -> str:
     if not isinstance(error, yaml.MarkedYAMLError) or error.problem_mark is None:
         return f"{file}: invalid YAML: {error}"
     mark = error.problem_mark
     context = f" ({error.context})" if error.context else ""
-    return f"{file}:{mark.line + 1}:{mark.column + 1}: invalid YAML: {error.problem}{context}"
+    place = f"{file}:{mark.line + 1}:{mark.column + 1}: " if shows_lines else ""
+    return f"{place}invalid YAML: {error.problem}{context}"
 
 
 def _list_children(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node]]:

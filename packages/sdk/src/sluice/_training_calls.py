@@ -1,12 +1,10 @@
 """The functions that run in a helper process."""
 
-import re
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from sluice_components.errors import ProjectError
 from sluice_package.package import ModelPackage
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.module_runner import ModuleRunner
@@ -23,7 +21,7 @@ from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, show_steps, warn
-from sluice.services.messages.python_wording import render_stored
+from sluice.services.messages.python_wording import render, render_stored
 from sluice.services.training.project_text import (
     PreparedProject,
     prepare_project,
@@ -48,7 +46,8 @@ def _train_once(
     train: Callable[[PreparedProject], Run],
 ) -> Run:
     """Train, unless a version already has the idempotency key of the request."""
-    prepared = _prepare(request, workspace, target)
+    draft, changes = draft_request(request, workspace, target)
+    prepared = prepare_project(draft, request.base, changes, request.params)
     if not request.key:
         return train(prepared)
     name = prepared.project.registered_name
@@ -108,7 +107,7 @@ def _run_here(
     return replace(
         run,
         warnings=tuple(map(render_stored, warnings)),
-        notes=tuple(map(render_stored, (*prepared.findings, *run.notes, *summary.hints))),
+        notes=(*map(render, prepared.findings), *map(render_stored, (*run.notes, *summary.hints))),
         project=prepared.text,
         report=result.report,
         quarantine=result.quarantine,
@@ -139,23 +138,10 @@ def _run_in_cluster(
     run = read_run(target, workspace, result["model"])
     return replace(
         run,
-        notes=tuple(map(render_stored, (*prepared.findings, *run.notes))),
+        notes=(*map(render, prepared.findings), *map(render_stored, run.notes)),
         project=prepared.text,
         _base=request.base,
     )
-
-
-def _prepare(request: TrainingRequest, workspace: Path, target: Target) -> PreparedProject:
-    data, changes = request.data, request.config
-    try:
-        draft, changes = draft_request(request, workspace, target)
-        return prepare_project(draft, request.base, changes, request.params)
-    except ProjectError as error:
-        # Line numbers only help if they are those of the user's file.
-        is_changed = changes or request.params
-        place = rf"{data.name}\1" if isinstance(data, Path) and not is_changed else ""
-        message = re.sub(rf"(?m)^{PROJECT_FILE}(:\d+:\d+: )", place, error.problem)
-        raise ProjectError(message, hint=error.hint, code=error.code) from None
 
 
 def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> Verification:

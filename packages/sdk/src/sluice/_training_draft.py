@@ -7,15 +7,14 @@ from typing import Any
 
 from sluice_components.draft.project import Draft
 from sluice_components.project.target import StatedObjective
-from sluice_components.project.yaml_document import parse_document
 from sluice_package.objective import (
     Goal,
 )
 
-from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
+from sluice._training_request import Table, TrainingRequest
 from sluice.services.installation.target import Target
 from sluice.services.training.objective import find_previous_objective, parse_objective
-from sluice.services.training.project_text import infer_text, read_draft
+from sluice.services.training.project_text import infer_text, parse_draft, read_draft
 
 
 def draft_request(
@@ -28,7 +27,7 @@ def draft_request(
     draft = (
         _infer(data, request, workspace, target) if isinstance(data, Table) else read_draft(data)
     )
-    sections = {**parse_document(draft.text, PROJECT_FILE).values, **changes}
+    sections = {**parse_draft(draft).values, **changes}
     if request.threshold is not None and isinstance(sections.get("target"), dict):
         changes["target"] = sections["target"] | {"threshold": request.threshold}
     own = sections.get("objective")

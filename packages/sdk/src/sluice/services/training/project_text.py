@@ -4,7 +4,7 @@ import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from filecmp import cmp
 from functools import lru_cache
 from pathlib import Path
@@ -75,7 +75,12 @@ def _infer_from_frame(
 def read_draft(project: Path | Mapping[str, Any]) -> Draft:
     """Return the text of a project that is given as a file or as its keys."""
     text = read_text(project) if isinstance(project, Path) else _write_sections(project)
-    return Draft(text=text, findings=())
+    return Draft(text=text, findings=(), file=project.name if isinstance(project, Path) else "")
+
+
+def parse_draft(draft: Draft) -> Document:
+    """Parse a project. Errors have line numbers only if they are those of the user's file."""
+    return parse_document(draft.text, draft.file or FILE, shows_lines=bool(draft.file))
 
 
 def prepare_project(
@@ -92,16 +97,17 @@ def prepare_project(
     Raises:
         ProjectError: The project is invalid.
     """
-    document = parse_document(draft.text, FILE)
+    document = parse_draft(draft)
     changes = dict(config)
     estimator = changes.get("estimator", document.values.get("estimator"))
     if params and isinstance(estimator, dict):
         stated = estimator.get("parameters") or {}
         merged = {**stated, **params} if isinstance(stated, dict) else stated
         changes["estimator"] = estimator | {"parameters": merged}
-    text = _change_sections(draft.text, document, changes) if changes else draft.text
-    project = build_project(parse_document(text, FILE), base)
-    return PreparedProject(project=project, text=text, findings=draft.findings)
+    if changes:
+        draft = replace(draft, text=_change_sections(draft.text, document, changes), file="")
+    project = build_project(parse_draft(draft), base)
+    return PreparedProject(project=project, text=draft.text, findings=draft.findings)
 
 
 def _change_sections(text: str, document: Document, changes: Mapping[str, Any]) -> str:
