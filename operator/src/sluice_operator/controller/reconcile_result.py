@@ -22,13 +22,14 @@ from sluice_operator.controller.stage_claims import record_promotion
 from sluice_operator.controller.state import (
     DeploymentState,
     ExternalStatus,
+    ModelEvent,
     PendingWrites,
     StallReason,
     persistent_part,
 )
 from sluice_operator.controller.status import StatusView
 from sluice_operator.controller.stored_messages import store_params
-from sluice_operator.message import Message, get_code
+from sluice_operator.message import get_code
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED, UNFOLLOWED
 from sluice_operator.rollout.rules.actions import format_superseded
@@ -163,14 +164,14 @@ def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
 
 def _name_event_model(event: Event, result: ReconcileResult) -> Event:
     """Return the event with the names of the models that it is about."""
-    message, judged = event.message, result.after.judged_revision
-    text = add_model_names(message, result.models)
+    text, judged = add_model_names(event.message, result.models), result.after.judged_revision
+    reason = LOG_WORDS.get(event.reason, event.reason) if result.spec.is_external else event.reason
     if judged and event.reason in _ABOUT_CANDIDATE and judged.name not in text:
-        text = f"{result.models[judged.name]}: {text}"
-    if isinstance(message, Message):
-        text = Message(message.code, text, **message.params)
-    reason = LOG_WORDS.get(event.reason) if result.spec.is_external else None
-    return replace(event, reason=reason or event.reason, message=text)
+        model = result.models[judged.name]
+        return ModelEvent(
+            at=event.at, reason=reason, message=text, warning=event.warning, model=model
+        )
+    return replace(event, reason=reason, message=text)
 
 
 def journal_entry(state: DeploymentState, result: ReconcileResult) -> PendingWrites:

@@ -9,7 +9,6 @@ import hashlib
 import json
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from datetime import datetime
 from itertools import dropwhile, takewhile
 
@@ -52,7 +51,7 @@ from sluice_operator.controller.journal import (
 from sluice_operator.controller.journal import append_block as added
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.restore import dump_checkpoint
-from sluice_operator.controller.state import PROOF, DeploymentState, PendingWrites
+from sluice_operator.controller.state import PROOF, DeploymentState, ModelEvent, PendingWrites
 from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
@@ -323,10 +322,11 @@ def _is_told_with(first: Event, other: Event) -> bool:
 def merge_events(events: Sequence[Event]) -> Event:
     """Merge events into one. If one of them is a step event, its reason is used."""
     step = next((event for event in events if event.reason == STEP), events[0])
-    first, *others = (event.message for event in events)
-    model = f"{first.partition(': ')[0]}: "  # name it only once
-    told = "; ".join([first, *(one.removeprefix(model) for one in others)])
-    return replace(events[0], reason=step.reason, message=told)
+    models = [f"{one.model}: " if isinstance(one, ModelEvent) else "" for one in events]
+    # The first event's model is named only once.
+    prefixes = [models[0], *("" if one == models[0] else one for one in models[1:])]
+    message = "; ".join(prefix + one.message for prefix, one in zip(prefixes, events, strict=True))
+    return Event(at=events[0].at, reason=step.reason, message=message, warning=events[0].warning)
 
 
 def build_owner_reference(body: Object) -> Plain:

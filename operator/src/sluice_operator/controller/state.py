@@ -85,6 +85,13 @@ def jitter(uid: str) -> float:
     return 0.75 + zlib.crc32(uid.encode()) % 1024 / 2048
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelEvent(Event):
+    """An event about a model that its message does not name."""
+
+    model: str
+
+
 @dataclass(slots=True, kw_only=True)
 class PendingWrites:
     """The pending writes of one deployment, other than its status."""

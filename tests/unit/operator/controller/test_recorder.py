@@ -17,7 +17,7 @@ from sluice_operator.controller.recorder import (
     merge_events,
     mergeable_events,
 )
-from sluice_operator.controller.state import DeploymentState, PendingWrites, WriteBuffer
+from sluice_operator.controller.state import DeploymentState, ModelEvent, PendingWrites, WriteBuffer
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.status import Status
 from support.kube.memory_api_server import MemoryApiServer
@@ -36,6 +36,15 @@ FIRST, SECOND = event("GateSafe", "errors"), event("GateSafe", "slo", after=1)
 
 def test_gates_that_turn_safe_together_share_one_event():
     assert merge_events([FIRST, SECOND]) == event("GateSafe", "errors; slo")
+
+
+def test_a_merged_event_names_its_model_once():
+    events = [
+        ModelEvent(at=NOW, reason="GateSafe", message=f"Gate {gate}: safe", model=model)
+        for gate, model in (("a", "churn/2"), ("b", "churn/2"), ("c", "churn/3"))
+    ]
+    text = "churn/2: Gate a: safe; Gate b: safe; churn/3: Gate c: safe"
+    assert merge_events(events) == event("GateSafe", text)
 
 
 STEP = event("StepStarted", "Step 3")
