@@ -5,6 +5,10 @@ import re
 
 import pytest
 from sluice.services.installation.target import Target
+from sluice.services.rollouts.log_only import describe_logs
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.summary import summarize_rollout
+from sluice.services.rollouts.view import build_view
 from sluice_core.api.load import parse
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
@@ -34,6 +38,19 @@ def test_screens_recommend_and_claim_nothing_about_traffic(tmp_path, flipped, co
     assert all("recommend" in one.lower() for one in texts)
     assert not CLAIMS.findall("\n".join([*texts, watched.stdout]))
     assert watched.returncode == code
+
+
+def test_the_summary_leaves_the_cause_of_a_rejection_to_the_gates(tmp_path):
+    with open_site(tmp_path / ".sluice") as site:
+        site.apply()
+        status = site.shadow(0.2)
+        view = build_view(body := site.home.rollouts.find("fraud"))
+
+    title, cause, logs = describe_logs(view, status["code"])[1]
+
+    assert title.endswith("2 is not recommended.")
+    assert cause == f"{status['history'][-1]['cause']}."
+    assert summarize_rollout(Snapshot(body=body, view=view)).outcome == [title, logs]
 
 
 @pytest.mark.parametrize(

@@ -104,7 +104,7 @@ def describe_status(
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
         return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
     if view.get("logOnly"):
-        tone, (title, *details) = describe_logs(view)
+        tone, (title, *details) = describe_logs(view, get_code(status.message))
         return Headline(tone, title, details)
     stable = _name(view, status.stable)
     if (view["outage"] or view["phase"] == DEGRADED) and status.phase is not Phase.TERMINATING:

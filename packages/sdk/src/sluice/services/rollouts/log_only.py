@@ -37,15 +37,27 @@ def describe_log_ending(model: str, outcome: str, baseline: str) -> str:
     return f"{model} is recommended over {baseline}" if baseline else f"{model} is the baseline"
 
 
-def describe_logs(view: RolloutView) -> tuple[str, list[str]]:
-    """Return a tone, and sentences about the evaluation and the logs."""
-    logs, names = find_condition(view, "Ready"), view["modelNames"]
-    sentences = [view["message"].removesuffix(logs["message"]).rstrip(";: "), logs["message"]]
+def describe_logs(
+    view: RolloutView, code: str, *, has_details: bool = True
+) -> tuple[str, list[str]]:
+    """Return a tone, and sentences about the evaluation and the logs.
+
+    Args:
+        view: The deployment.
+        code: The code of its status message.
+        has_details: Whether to include that message, or the cause of a rejection.
+    """
+    logs, names = find_condition(view, "Ready")["message"], view["modelNames"]
+    lead, details = "", view["message"]
     if view["candidate"] and view["stable"]:
         lead = f"{names[view['candidate']]} is being compared with {names[view['stable']]}"
-        sentences.insert(0, lead)
-    elif view["phase"] == NOT_RECOMMENDED:
-        sentences[:1] = sentences[0].split(": ", 1)
+    elif view["phase"] == NOT_RECOMMENDED and code == "CandidateRemoved":
+        last = view["history"][-1]
+        if last["outcome"] == Outcome.ROLLED_BACK:
+            lead = describe_log_ending(names[last["revision"]], last["outcome"], "")
+            details = last["cause"]
+    # The status repeats the condition, which gets its own sentence.
+    sentences = lead, details.removesuffix(logs).rstrip(";: ") if has_details else "", logs
     is_overturned = view.get("followUp", {}).get("overturned")
     tone = "bad" if is_overturned else _TONES.get(view["phase"], "active")
     return tone, [f"{capitalize(one).rstrip('.')}." for one in sentences if one]

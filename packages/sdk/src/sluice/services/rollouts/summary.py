@@ -46,6 +46,8 @@ _REPLACED: Final = frozenset(
     }
 )
 """The codes of messages whose content is in the outcome, the gates or the next action."""
+_ABOUT_GATES: Final = frozenset({"GateHarm", "GateSafe", "MetricsTimeout", "WaitingForGates"})
+"""The codes of the messages that log-only mode omits, because the gates have their own lines."""
 _ACTIVITIES: Final[dict[str, str]] = {
     "WaitingForApproval": "is waiting for approval to continue",
     "WaitingForBacktest": "is waiting for its backtest",
@@ -174,8 +176,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
     if held := _find_held(status):
         yield _describe_hold(snapshot, held)
     elif snapshot.view.get("logOnly"):
-        details = ("Gate ", "Waiting for a verdict")  # the gates have their own lines
-        yield from (one for one in describe_logs(snapshot.view)[1] if not one.startswith(details))
+        yield from _describe_evaluation(snapshot)
     elif retreat := status.get("retreat"):
         ending = {"revision": status["candidate"], "peakWeight": snapshot.view["peakWeight"]}
         yield from _describe_ending(snapshot, retreat | ending, "is being rolled back")
@@ -191,6 +192,13 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
             message = describe_sign_off(status) or status.get("decided") or status["message"]
             yield name_models(snapshot.view, message)
         yield describe_preview(body)
+
+
+def _describe_evaluation(snapshot: Snapshot) -> list[str]:
+    view, status = snapshot.view, snapshot.body["status"]
+    code = "" if view["phase"] == STOPPED else status.get("code", "")
+    cause = status["history"][-1].get("code") if code == "CandidateRemoved" else code
+    return describe_logs(view, code, has_details=cause not in _ABOUT_GATES)[1]
 
 
 def _describe_hold(snapshot: Snapshot, held: Object) -> str:
