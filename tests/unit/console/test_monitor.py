@@ -293,11 +293,13 @@ def test_a_namespace_sees_only_its_own_views_of_a_shared_store(shop, monkeypatch
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "api.invalid")
     view, _ = overview.find_used_views(Target(home=shop.root)).views[:2]
     used, team = overview.Inventory(), Target(namespace="team")
-    used.add("fraud (stable)", [view])
+    used.add("fraud (stable)", [view], "fraud")
+    used.add("shop (copy)/sluice.yaml", [view])
     with open_target_store(team) as store:
         assert len(store.list_views()) == 2
     rows = overview.list_view_rows(used, overview.read_copies(team, used))
     assert [row.view.name for row in rows] == [view.spec.name]
+    assert rows[0].users == [("fraud (stable)", "fraud"), ("shop (copy)/sluice.yaml", "")]
 
 
 def test_an_error_page_shows_the_hint_apart_from_the_cause(home, client):

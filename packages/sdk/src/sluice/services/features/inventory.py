@@ -67,10 +67,13 @@ class Inventory:
     views: list[OnlineView] = field(default_factory=list)
     users: dict[str, list[str]] = field(default_factory=dict)
     """For each digest, the project file and the revisions that use it."""
+    deployments: dict[str, str] = field(default_factory=dict)
+    """The deployment of each user. It is empty for a project file or a registered model."""
     gaps: list[Gap] = field(default_factory=list)
 
-    def add(self, user: str, views: Sequence[OnlineView]) -> None:
+    def add(self, user: str, views: Sequence[OnlineView], deployment: str = "") -> None:
         """Record the views of a project file or a model."""
+        self.deployments[user] = deployment
         self.views += views
         for view in views:
             self.users.setdefault(view.spec.digest, []).append(user)
@@ -172,7 +175,7 @@ def _add_deployment(
             if role == "desired":  # an alias usually names a revision that is listed already
                 views = [view for view in views if view.spec.digest not in seen]
             seen.update(view.spec.digest for view in views)
-            found.add(f"{name} ({role})", views)
+            found.add(f"{name} ({role})", views, name)
 
 
 class ModelReader:

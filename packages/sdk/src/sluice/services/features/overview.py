@@ -60,11 +60,8 @@ class ViewRow:
 
     view: FeatureView
     warnings: list[str]
-
-    @property
-    def users(self) -> list[tuple[str, str]]:
-        """Each user of the view, with the name of its deployment, or "" for the project file."""
-        return [(one, one.rpartition(" (")[0]) for one in self.view.used_by]
+    users: list[tuple[str, str]]
+    """Each user of the view, with the name of its deployment, or "" for the project file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,9 +127,11 @@ def list_view_rows(used: Inventory, copies: Copies | None) -> list[ViewRow]:
         if view.digest in stored and view.used_by:
             with listen(Listener(warn=warnings.append)):
                 warn_if_expired(stored[view.digest], now)
-        # The reason why a record was skipped can quote its content.
+        # The store has only the text `POSITION: REASON`, and the reason can quote the record.
         position = view.last_skipped and view.last_skipped.partition(": ")[0]
-        rows.append(ViewRow(view=replace(view, last_skipped=position), warnings=warnings))
+        users = [(one, used.deployments[one]) for one in view.used_by]
+        shown = replace(view, last_skipped=position)
+        rows.append(ViewRow(view=shown, warnings=warnings, users=users))
     return sorted(
         rows, key=lambda row: (not row.view.used_by, row.view.state == "ok" and not row.warnings)
     )
