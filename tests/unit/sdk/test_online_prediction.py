@@ -6,8 +6,10 @@ import os
 import pandas as pd
 import pytest
 import sluice
+from sluice.services.messages.stored_text import omit_row_number
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
+from sluice_package.portable.problems import format_row
 from support.cli.forwarded_installation import serve_wsgi
 from werkzeug import Request, Response
 
@@ -37,3 +39,7 @@ def client(tmp_path, monkeypatch):
 @pytest.mark.slow
 def test_a_prediction_waits_for_a_model_server_that_is_starting(client):
     assert client.predict("churn", ROW).prediction.tolist() == [1]
+
+
+def test_an_error_about_the_only_row_of_a_request_loses_its_number():
+    assert omit_row_number(f"age: {format_row(0)}17 is too low") == "age: 17 is too low"

@@ -27,6 +27,14 @@ def parse_stored(text: str) -> Text:
     return join_texts("", (_parse_advice(piece) if at % 2 else piece for at, piece in pieces))
 
 
+def omit_row_number(text: str) -> str:
+    """Return a model server's error for a request with one row, without that row's number.
+
+    A server responds with only the text, and runs the release that it was deployed with.
+    """
+    return text.replace(": row 0: ", ": ")
+
+
 def _parse_advice(piece: str) -> Part:
     try:
         words = shlex.split(piece.strip("`"))

@@ -38,6 +38,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
+from sluice.services.messages.stored_text import omit_row_number
 from sluice.services.project import parse_source
 from sluice.services.serving.served_model import (
     TOKEN_VARIABLE,
@@ -338,7 +339,7 @@ def _ask(model: Predictor, url: str, row: Row, question: Question) -> Result:
             )
     except RefusedRequestError as error:
         # Each request has one row, so the file and line are more useful than "row 0".
-        return Result(row=row, error=str(error).replace(": row 0: ", ": "))
+        return Result(row=row, error=omit_row_number(str(error)))
     return Result(row=row, answer=answer)
 
 

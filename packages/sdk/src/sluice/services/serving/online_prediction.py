@@ -38,7 +38,7 @@ from sluice.errors import (
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.stored_text import omit_row_number, parse_stored
 from sluice.services.serving.served_model import find_problems, open_predictor
 from sluice.services.tables.frames import expose_inputs
 
@@ -290,5 +290,5 @@ def _flatten(one: Prediction) -> dict[str, Any]:
 
 def _quote_server(error: SluiceError, prefix: str = "") -> SluiceError:
     """Return a server's error with its advice. Each request has one row, which it calls row 0."""
-    problem = parse_stored(error.problem.replace(": row 0: ", ": "))
+    problem = parse_stored(omit_row_number(error.problem))
     return type(error)(prefix + problem, hint=error.hint, code=error.code)
