@@ -43,13 +43,17 @@ def read_reviewed(result: TrainingResult) -> ReviewReport | None:
 
 
 def format_rows(
-    result: TrainingResult, project: Project | None, reviewed: ReviewReport | None
+    result: TrainingResult,
+    project: Project | None,
+    reviewed: ReviewReport | None,
+    *,
+    has_files: bool = True,
 ) -> str:
-    """Format how the rows were used, and the paths of the reports."""
+    """Format how the rows were used and, with `has_files`, the paths of the reports."""
     rows, (sample, refit) = result.rows, read_samples(result)
     lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} quarantined"]
     if rows.quarantined:
-        lines = [f"{lines[0]}: {rows.reasons}", str(result.quarantine)]
+        lines = [f"{lines[0]}: {rows.reasons}", *[str(result.quarantine)] * has_files]
     if project is not None:
         sides = _count_sides(result, reviewed, sample)
         lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
@@ -68,7 +72,7 @@ def format_rows(
             f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
             "which did not see the hold-out."
         )
-    return "\n".join([*lines, str(result.report)])
+    return "\n".join([*lines, *[str(result.report)] * has_files])
 
 
 def read_samples(result: TrainingResult) -> tuple[RowSample | None, RowSample | None]:

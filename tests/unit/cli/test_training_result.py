@@ -47,6 +47,7 @@ def test_metrics_are_shown_next_to_the_baseline_with_warnings_below():
     assert find_numbers(lines[7]) == [5, 4, 1, 1]
     assert "1 without age" in lines[7]
     assert lines[8:] == ["here/quarantine.csv", "here/report.html"]
+    assert summarize(result, has_files=False).text.splitlines() == lines[:8]
     assert told["dropped"] == ["side", "noise"]
     assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline

@@ -120,16 +120,17 @@ def _name_proof(gate: Gate, state: GateState) -> str:
     return f"gate {gate.name} proved{basis} that the candidate"
 
 
-def describe_proven_harm(gate: Gate, state: GateState) -> str:
+def describe_proven_harm(gate: Gate, state: GateState, *, is_brief: bool = False) -> str:
     """Return the harm that a gate proved, without blaming one segment for a wider loss."""
     test, evidence = state.deciding.test, state.deciding.evidence
     harmed = [one for one in list_findings(test, evidence) if one.verdict is Verdict.HARM]
+    overall = describe_harm(gate, is_brief=is_brief)
     if not harmed:
-        return describe_harm(gate)
+        return overall
     worst, *others = harmed
     if is_harmed_overall(test, evidence):
         return (
-            f"{describe_harm(gate)} overall. The segment with the strongest evidence is"
+            f"{overall} overall. The segment with the strongest evidence is"
             f" {worst.name}: {format_figures(test, worst)}"
         )
     also = f". It also proved harm in {format_count(len(others), 'other segment')}"

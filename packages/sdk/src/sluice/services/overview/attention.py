@@ -321,7 +321,9 @@ class Inspection:
         if status.get("code") != "WaitingForGates" or not _is_long_ago(since):
             return
         empty = (one for one in gates if one["verdict"] != Verdict.SAFE and not one["samples"])
-        if names := [f"`{one['name']}`" for one in empty if one["name"] in status["message"]]:
+        # An older operator writes no `wait`, and lists the awaited gates only in its message.
+        awaited = {one["name"] for one in gates if "wait" in one} or status["message"]
+        if names := [f"`{one['name']}`" for one in empty if one["name"] in awaited]:
             sentence = f"{subject} waits for data: {', '.join(names)} counted nothing so far."
             detail = "Gates need traffic, and a quality gate also needs labels."
             yield self._find(Topic.NO_DATA, sentence, detail, since)

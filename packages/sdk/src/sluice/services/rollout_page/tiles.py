@@ -23,7 +23,7 @@ from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
 from sluice.services.rollouts.gate_line import GateLine, describe_gate
-from sluice.services.rollouts.hypotheses import ANY_AMOUNT, describe_harm
+from sluice.services.rollouts.hypotheses import describe_harm
 from sluice.services.rollouts.verdict_wording import describe_goal
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
@@ -208,12 +208,12 @@ def _build_tile(
 def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
     verdict = shown["verdict"]
     if verdict == "Harm":
-        harm = describe_harm(gate)
+        harm = describe_harm(gate, is_brief=True)
         if state.evidence.verdict == verdict:
-            harm = describe_proven_harm(gate, state)
+            harm = describe_proven_harm(gate, state, is_brief=True)
         elif supports_segments(gate) and gate.by != ():  # only saved evidence has the segments
             harm += ", overall or in a segment"
-        return f"The candidate {harm.replace(ANY_AMOUNT, '')}."
+        return f"The candidate {harm}."
     if verdict == "Safe":
         return f"The candidate {describe_goal(gate, state)}."
     if "wait" in shown:

@@ -7,13 +7,14 @@ from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses, name_baseline
 
-ANY_AMOUNT = " (even slightly)"
-"""Qualifies a hypothesis of harm that has no tolerance."""
 _EXAMPLE_SHARES = (0.5, 0.1)
 
 
-def describe_harm(gate: Gate) -> str:
-    """Return what a Harm verdict proves, as the predicate of a sentence about the candidate."""
+def describe_harm(gate: Gate, *, is_brief: bool = False) -> str:
+    """Return what a Harm verdict proves, as the predicate of a sentence about the candidate.
+
+    With `is_brief`, the text does not point out that a gate has no tolerance.
+    """
     if gate.metric is Metric.DETECTION:
         return _describe_detection_harm(gate)
     if gate.metric is Metric.PREDICTED_TOTAL:
@@ -24,7 +25,9 @@ def describe_harm(gate: Gate) -> str:
         limit = None if gate.metric is Metric.SAMPLE_RATIO else gate.margin
     else:
         limit = gate.tolerance or None
-    return _describe_any_difference(gate) if limit is None else _describe(gate, "more", limit)
+    if limit is None:
+        return _describe_any_difference(gate) + ("" if is_brief else " (even slightly)")
+    return _describe(gate, "more", limit)
 
 
 def describe_safety(gate: Gate) -> str:
@@ -100,9 +103,8 @@ def _describe_any_difference(gate: Gate) -> str:
         Metric.REJECTION_RATE: "rejects more requests than stable",
     }
     if gate.positive is not None:
-        return f"misses the class {gate.positive!r} more often than stable{ANY_AMOUNT}"
-    worse = other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
-    return worse + ANY_AMOUNT
+        return f"misses the class {gate.positive!r} more often than stable"
+    return other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
 
 
 def _describe(gate: Gate, side: str, limit: float) -> str:

@@ -38,8 +38,13 @@ class Summary:
     """The result in a form that JSON can represent."""
 
 
-def summarize(result: TrainingResult, project: Project | None = None) -> Summary:
-    """Summarize a result. With `project`, also give hints and report how the rows were used."""
+def summarize(
+    result: TrainingResult, project: Project | None = None, *, has_files: bool = True
+) -> Summary:
+    """Summarize a result. With `project`, also give hints and report how the rows were used.
+
+    Without `has_files`, the text omits the paths of the report and of the quarantined rows.
+    """
     hints = _list_hints(project, result) if project else []
     warnings = list_warnings(result, project) if project else list(result.warnings)
     reviewed = read_reviewed(result) if project and project.reviewed else None
@@ -53,7 +58,7 @@ def summarize(result: TrainingResult, project: Project | None = None) -> Summary
         result.serving and format_serving(result.serving),
         *(f"warning: {warning}" for warning in warnings),
         result.dropped and _format_dropped(result.dropped),
-        format_rows(result, project, reviewed),
+        format_rows(result, project, reviewed, has_files=has_files),
     ]
     text = "\n".join(line for line in lines if line)
     return Summary(hints=hints, text=text, data=_to_dict(result, warnings, reviewed))

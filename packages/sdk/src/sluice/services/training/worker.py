@@ -90,9 +90,9 @@ def _train(request: dict[str, Any], runner: ModuleRunner, reporter: _Reporter) -
         commit=request["commit"],
         trainer=request.get("trainer", ""),
     )
-    whole = summarize(result, project)
+    whole = summarize(result, project, has_files=False)
     summary = {key: value for key, value in whole.data.items() if key not in _DELETED_WITH_POD}
-    lines = [line for line in whole.text.splitlines() if not line.startswith(str(workspace))]
+    lines = [whole.text]
     if settings.deploy:
         version = {"name": result.model_name, "version": result.version, "digest": result.digest}
         wait_seconds = settings.deploy.wait.total_seconds()
