@@ -48,7 +48,7 @@ def open_store(installation):
 
 
 OPENERS = {
-    "sluice-ledger": lambda one: one.open_ledger("label"),
+    "sluice-ledger": lambda one: one.open_ledger(),
     "sluice-mlflow": lambda one: one.open_registry(),
     "sluice-object-store": open_store,
     "sluice-prometheus": lambda one: one.open_prometheus(),
@@ -67,9 +67,10 @@ def test_each_component_is_reached_on_its_container_port(cluster, installation, 
 
 @pytest.mark.parametrize("role", HOLDERS)
 def test_each_role_gets_its_ledger_token(cluster, installation, role):
-    installation.open_ledger(role)
+    _, token = installation.open_records(role)
     stored = cluster.api.objects.get(SECRET, NAMESPACE, "sluice-ledger")["data"][f"{role}-token"]
-    assert os.environ["SLUICE_LEDGER_TOKEN"] == b64decode(stored).decode()
+    assert token == b64decode(stored).decode()
+    assert "SLUICE_LEDGER_TOKEN" not in os.environ
 
 
 def test_the_settings_are_those_that_the_fast_tests_assume(installation):

@@ -5,7 +5,7 @@ import io
 import json
 import signal
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 from sluice_components.ingest.snapshot import list_snapshot_variables
@@ -23,9 +23,11 @@ them itself, and so keep its connection to the registry and MLflow's compiled qu
 class LocalSteps:
     """An `Executor` that runs each step with a module runner."""
 
-    def __init__(self, modules: ModuleRunner) -> None:
+    def __init__(self, modules: ModuleRunner, secrets: Mapping[str, str] | None = None) -> None:
+        """Each child process gets `secrets` as variables, because its arguments are stored."""
         self._modules = modules
-        self._snapshots = list_snapshot_variables()  # steps start in other threads
+        # Steps start in other threads, which do not see the snapshots of this one.
+        self._variables = {**list_snapshot_variables(), **(secrets or {})}
 
     def describe(self, task: Task) -> Any:
         """See `Executor`. The first step's content key covers the code."""
@@ -44,7 +46,7 @@ class LocalSteps:
             return _run_inline(call, show)
         output = _Output(show)
         command = ["sluice_pipelines.step_main", call.encode()]
-        status = self._modules.run(command, output.read, task.variables, self._snapshots)
+        status = self._modules.run(command, output.read, task.variables, self._variables)
         if status == 0:
             try:
                 return call.read_outputs()

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sluice_components.predict.job import BatchJob, BatchReport, Locations
+from sluice_components.predict.job import LEDGER_TOKEN, BatchJob, BatchReport, Locations
 from sluice_components.workspace import lock_workspace, make_workspace
 
 from sluice_pipelines.child_processes import stop_children_on_interrupt
@@ -30,7 +30,8 @@ def predict_locally(
     """
     place = Workspace(root=workspace.absolute())
     make_workspace(place.root)
-    steps = LocalSteps(ModuleRunner(None, {}))  # a single step gains nothing from a fork server
+    secrets = {LEDGER_TOKEN: locations.ledger_token} if locations.ledger_token else {}
+    steps = LocalSteps(ModuleRunner(None, {}), secrets)  # one step gains nothing from a fork server
     with lock_workspace(place.root), stop_children_on_interrupt():
         run = run_graph(prediction_graph(job), locations.model_dump(), steps, place, on_progress)
     return _read_report(run)

@@ -78,6 +78,7 @@ def make_again(
     on_progress: OnProgress = lambda _: None,
     ledgers: tuple[str, ...] = (),
     ledger: str = "",
+    ledger_token: str = "",
 ) -> Verification:
     """Reproduce a model step by step, until a result differs from the recorded one.
 
@@ -87,13 +88,14 @@ def make_again(
         on_progress: Called whenever a step changes.
         ledgers: The local ledgers whose erasure lists apply in addition to the default one.
         ledger: The URL of a cluster's ledger, for its reviewed rows and its erasure list.
+        ledger_token: Its token. Defaults to the one in the environment.
 
     Raises:
         RecordError: The lineage does not record how the model was trained.
     """
     with TemporaryDirectory(prefix="sluice-verify-") as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # already reported during the original training
-        remake = _Remake(recorded, base, Path(folder), ledgers, ledger)
+        remake = _Remake(recorded, base, Path(folder), ledgers, ledger, ledger_token)
         with hide_progress():
             step, differences = _find_first_difference(remake, on_progress)
     return Verification(
@@ -115,10 +117,11 @@ class _Remake:
         folder: Path,
         ledgers: tuple[str, ...],
         ledger: str,
+        token: str,
     ) -> None:
         self._recorded, self._base, self._folder = recorded, base.absolute(), folder
         self._project = read_project(recorded)
-        self._ledger = ledger
+        self._ledger, self._token = ledger, token
         self._privacy = privacy.plan_privacy(
             self._project, (*ledgers, ledger) if ledger else ledgers
         )
@@ -258,7 +261,9 @@ class _Remake:
         if self._privacy is None:
             return ingest_plain(base, **asked, raw=raw)
         plan, index = as_parameter(self._privacy), self._path("subjects")
-        return ingest_private_plain(base, asked, plan, raw=raw, subjects=index)
+        return ingest_private_plain(
+            base, asked, plan, raw=raw, subjects=index, ledger_token=self._token
+        )
 
     def _compare_model(self) -> Iterator[str]:
         made = pickle.loads(Path(self._path("model")).read_bytes())  # noqa: S301 - written above
@@ -278,7 +283,8 @@ class _Remake:
         then = ReviewReport.model_validate(self._data.get(REPORT_KEY, {}))
         train = self._path("train")
         paths = {"rows": train, "holdout": self._path("holdout"), "train": train}
-        found = add_reviews_plain(paths, str(self._base), as_parameter(plan), then.keys.split())
+        keys = then.keys.split()
+        found = add_reviews_plain(paths, str(self._base), as_parameter(plan), keys, self._token)
         if self._is_other("training", found["digest"]):
             yield (
                 "the training rows differ; reviewed rows may have been corrected or erased, or may"

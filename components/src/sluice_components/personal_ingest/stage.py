@@ -42,6 +42,7 @@ def ingest_private_plain(
     raw: str,
     subjects: str,
     expected: str = "",
+    ledger_token: str = "",
 ) -> Plain:
     """Run `ingest_plain` with a `PrivacyPlan`, and write the index of the remaining subjects.
 
@@ -52,13 +53,14 @@ def ingest_private_plain(
         raw: The table to write.
         subjects: The index to write.
         expected: The result of `fingerprint_privacy_plain`, under which the outputs are cached.
+        ledger_token: Replaces the token in the environment.
 
     Raises:
         SourceError: The erasure list cannot be read, or has changed since the run started.
         SecretError: The pseudonym key is missing.
     """
     plan = PrivacyPlan.model_validate(unpack(privacy))
-    erasures, key = _read_inputs(base, plan)
+    erasures, key = _read_inputs(base, plan, ledger_token)
     if expected and expected != _digest_inputs(erasures, key):
         raise SourceError(
             "the erasure list or the pseudonym key changed after this run started",
@@ -89,9 +91,11 @@ def index_subjects_plain(index: str, copy: str, project: str, registry: Plain) -
     store_index(client, Path(index).read_bytes(), project, registry["artifacts"])
 
 
-def _read_inputs(base: str, plan: PrivacyPlan) -> tuple[ErasureList, bytes]:
+def _read_inputs(base: str, plan: PrivacyPlan, token: str = "") -> tuple[ErasureList, bytes]:
     key = read_key() if plan.needs_key else b""
-    return load_training_erasures(base, plan.ledgers) if plan.has_subjects else ErasureList(), key
+    if not plan.has_subjects:
+        return ErasureList(), key
+    return load_training_erasures(base, plan.ledgers, token), key
 
 
 def _digest_inputs(erasures: ErasureList, key: bytes) -> str:

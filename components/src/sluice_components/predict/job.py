@@ -1,8 +1,9 @@
 """The specification and the report of a batch job."""
 
+from contextlib import closing
 from datetime import date
 from operator import not_
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.reference import Reference
@@ -13,9 +14,13 @@ from sluice_components.predict.errors import BatchError
 from sluice_components.project.source import Source
 from sluice_components.project.spark import Spark
 
+if TYPE_CHECKING:
+    from sluice_ledger.interface import Ledger
+
 LEDGER_URL: Final = "SLUICE_LEDGER_URL"
-LEDGER_NAMESPACE: Final = "SLUICE_LEDGER_NAMESPACE"
 """Environment variable for the ledger URL, used if no parameter specifies one."""
+LEDGER_NAMESPACE: Final = "SLUICE_LEDGER_NAMESPACE"
+LEDGER_TOKEN: Final = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
 DATE: Final = "{date}"
 """The placeholder for the date of the run, in a source or a target."""
 
@@ -98,6 +103,12 @@ class Locations(_Value):
     ledger: str = ""
     ledger_token: str = Field(default="", exclude=True, repr=False)
     """If it is empty, the token in the environment applies."""
+
+    def open_ledger(self, namespace: str) -> "closing[Ledger]":
+        """Open the ledger for the records of a namespace."""
+        from sluice_ledger.url import open_ledger  # noqa: PLC0415 - slow to import
+
+        return closing(open_ledger(self.ledger, namespace, token=self.ledger_token))
 
 
 class BatchReport(_Value):

@@ -5,7 +5,6 @@ All IDs are derived from the content, so a repeated batch is counted once.
 
 import math
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -23,7 +22,6 @@ from sluice_ledger.monitoring import (
     SummaryRecord,
 )
 from sluice_ledger.records import Prediction, Target, canonical_text
-from sluice_ledger.url import open_ledger
 from sluice_ledger.validation import MAX_CLASSES
 from sluice_package.recorded_columns import find_recorded_columns
 from sluice_package.reference import CONFIDENCE, PREDICTION
@@ -138,8 +136,7 @@ class BatchRecorder:
             LedgerError: A write failed.
         """
         choice, done = self._choice, 0
-        url, token = locations.ledger, locations.ledger_token
-        with closing(open_ledger(url, choice.namespace, token=token)) as ledger:
+        with locations.open_ledger(choice.namespace) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
             recorder = BatchInputRecorder(ledger, choice.deployment, self._model.package)

@@ -6,7 +6,7 @@ does not count them again.
 
 import json
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from math import isnan
 from typing import Final
@@ -19,7 +19,6 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Prediction, Target, canonical_text
 from sluice_ledger.segments import ABSENT, MAX_COLUMNS, build_segment_key, read_segment_policy
-from sluice_ledger.url import open_ledger
 from sluice_ledger.validation import MAX_CLASSES
 from sluice_package.package import ModelPackage
 from sluice_package.segments import SegmentColumn, list_definitions, read_segments
@@ -66,8 +65,7 @@ class Shadow:
         """
         choice = self.job.model
         with ExitStack() as stack:
-            url, token = self.locations.ledger, self.locations.ledger_token
-            ledger = stack.enter_context(closing(open_ledger(url, choice.namespace, token=token)))
+            ledger = stack.enter_context(self.locations.open_ledger(choice.namespace))
             candidate = self._open(CANDIDATE, self.candidate, stack)
             segments = self._list_segments(candidate.package, ledger)
             self._score(self.stable)

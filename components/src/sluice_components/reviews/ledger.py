@@ -59,7 +59,7 @@ def find_ledger(base: Path | str, reviewed: Reviewed) -> str | None:
 
 
 def read_reviews(
-    base: Path | str, reviewed: Reviewed, keys: Collection[str] | None = None
+    base: Path | str, reviewed: Reviewed, keys: Collection[str] | None = None, token: str = ""
 ) -> dict[str, ReviewRow]:
     """Return the reviewed and recorded rows to train on, or those with `keys`, sorted by key.
 
@@ -70,7 +70,7 @@ def read_reviews(
     if url is None:
         return {}
     assert reviewed.deployment is not None, "`Project.review_source` names it"
-    with _open_reviews(url, reviewed) as ledger:
+    with _open_reviews(url, reviewed, token) as ledger:
         labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
         rows = {build_row_key(row.request_id, row.row): row for row in labelled if row.labelled_by}
         if reviewed.recorded:
@@ -80,7 +80,7 @@ def read_reviews(
 
 
 def read_served_views(
-    base: Path | str, reviewed: Reviewed, revisions: Collection[str]
+    base: Path | str, reviewed: Reviewed, revisions: Collection[str], token: str = ""
 ) -> dict[str, dict[str, str]]:
     """Return for each revision the digest of the view behind each input that it looked up.
 
@@ -90,7 +90,7 @@ def read_served_views(
     if not revisions or (url := find_ledger(base, reviewed)) is None:
         return {}
     found = {}
-    with _open_reviews(url, reviewed) as ledger:
+    with _open_reviews(url, reviewed, token) as ledger:
         for revision in revisions:
             name, deployment = revision.removesuffix(name_batch_revision("")), reviewed.deployment
             key = DocumentKey(kind=DocumentKind.REFERENCE, deployment=deployment or "", name=name)
@@ -100,9 +100,9 @@ def read_served_views(
 
 
 @contextmanager
-def _open_reviews(url: str, reviewed: Reviewed) -> Iterator[Ledger]:
+def _open_reviews(url: str, reviewed: Reviewed, token: str) -> Iterator[Ledger]:
     try:
-        with closing(open_ledger(url)) as ledger:
+        with closing(open_ledger(url, token=token)) as ledger:
             yield ledger
     except LedgerError as error:
         kind = StoreUnavailableError if isinstance(error, StoreError) else SourceError

@@ -72,7 +72,11 @@ def add_reviews(
 
 @report_permanent_failure()
 def add_reviews_plain(
-    paths: Mapping[str, str], base: str, plan: dict[str, Any], keys: Sequence[str] | None = None
+    paths: Mapping[str, str],
+    base: str,
+    plan: dict[str, Any],
+    keys: Sequence[str] | None = None,
+    ledger_token: str = "",
 ) -> dict[str, Any]:
     """Run `add_reviews` with plain pipeline arguments.
 
@@ -81,15 +85,16 @@ def add_reviews_plain(
         base: Directory of the project file.
         plan: A `ReviewPlan`.
         keys: To reproduce a model, the keys of the rows listed in its report.
+        ledger_token: Replaces the token in the environment.
 
     Raises:
         SourceError: The ledger cannot be read.
     """
     wanted = ReviewPlan.model_validate(unpack(plan))
-    rows = read_reviews(base, wanted.reviewed, keys) if keys is None or keys else {}
+    rows = read_reviews(base, wanted.reviewed, keys, ledger_token) if keys is None or keys else {}
     train, holdout = read_frame(paths["rows"]), Dataset.open(paths["holdout"])
     revisions = {row.revision for row in rows.values()} if wanted.views else set()
-    served = read_served_views(base, wanted.reviewed, revisions)
+    served = read_served_views(base, wanted.reviewed, revisions, ledger_token)
     whole, report = add_reviews(train, holdout, rows, wanted, served)
     return {"digest": write_frame(whole, paths["train"]).digest, "reviewed": report.rows}
 

@@ -101,8 +101,8 @@ def check_namespace(name: str) -> None:
 class ClusterServices:
     """Sluice in one namespace. Each method returns a URL that works on this machine.
 
-    Libraries read credentials from the environment, so the `open_` methods also set variables for
-    this process and its children. If other threads may do the same, hold `STORE_LOCK`.
+    Libraries read credentials from the environment, so `open_registry` and `open_store` also set
+    variables for this process and its children. If other threads may do so too, hold `STORE_LOCK`.
     """
 
     def __init__(
@@ -169,24 +169,24 @@ class ClusterServices:
             return self.open_url(url, local_port)
         raise self._lacks("Prometheus")
 
-    def open_ledger(self, role: str, local_port: int = 0) -> str:
-        """Return the ledger's URL. Unless the user has set a token, use that of a role.
-
-        Args:
-            role: The prefix of the token's key in the ledger's Secret, such as `label`. If it is
-                empty, no token is read, and the URL does not select the namespace.
-            local_port: The port to listen on, or 0 for any.
-        """
+    def open_ledger(self, local_port: int = 0) -> str:
+        """Return the ledger's URL, which selects no namespace."""
         url = self.addresses.get("SLUICE_LEDGER_URL", "").replace("{namespace}", self.namespace)
         name = self._find_service("ledger", 8080)
         if not (url or name):
             raise self._lacks("ledger")
-        url = self.open_url(url or f"http://{name}:8080", local_port)
-        if role and (token := self.find_ledger_token(role)):
-            self._set_variables({_LEDGER_TOKEN: token})
-        return self.select_records(url, role) if role else url
+        return self.open_url(url or f"http://{name}:8080", local_port)
 
-    def select_records(self, url: str, role: str) -> str:
+    def open_records(self, role: str) -> tuple[str, str]:
+        """Return the ledger's URL for the records of the namespace, and a token.
+
+        Args:
+            role: The prefix of the token's key in the ledger's Secret, such as `label`. If the user
+                has set a token, the returned one is empty.
+        """
+        return self._select_records(self.open_ledger(), role), self.find_ledger_token(role)
+
+    def _select_records(self, url: str, role: str) -> str:
         """Add the namespace to the ledger's URL, unless the user has chosen another one."""
         if "SLUICE_LEDGER_NAMESPACE" in os.environ and not self._target.session:
             return url
@@ -412,7 +412,7 @@ class _DirectServices(ClusterServices):
     """The installation as the console's Pod reaches it: by URL, with the Pod's own credentials."""
 
     @override
-    def open_ledger(self, role: str, local_port: int = 0) -> str:
+    def open_ledger(self, local_port: int = 0) -> str:
         url = self._backends.ledger  # a database URL would bypass the scopes of the token
         return self._require("ledger", url if url.startswith(("http://", "https://")) else "")
 

@@ -82,8 +82,7 @@ def _reads_store(job: BatchJob, models: list[str]) -> bool:
 
 def _find_ledger(installation: ClusterServices) -> dict[str, str]:
     try:
-        url, token = installation.open_ledger(""), installation.find_ledger_token("serving")
-        return {"ledger": installation.select_records(url, "serving"), "ledger_token": token}
+        url, token = installation.open_records("serving")
     except ClusterError as error:
         if error.code not in _OPTIONAL:
             raise ClusterError(
@@ -93,3 +92,4 @@ def _find_ledger(installation: ClusterServices) -> dict[str, str]:
             ) from error
         warn(Text("the batch will not be recorded: {}", error))
         return {}
+    return {"ledger": url, "ledger_token": token}

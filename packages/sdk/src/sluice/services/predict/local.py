@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
-from sluice_base.environment import STORE_LOCK, override_variables
+from sluice_base.environment import STORE_LOCK
 from sluice_base.text import Text, get_text
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
@@ -44,13 +44,10 @@ def predict_here(
 
 def predict_in_pipeline(settings: BatchSettings) -> BatchOutcome:
     """Run a batch as a pipeline on this machine."""
-    from sluice_ledger.http_client import TOKEN_VARIABLE  # noqa: PLC0415 - slow to import
     from sluice_pipelines.predict_runner import predict_locally  # noqa: PLC0415 - slow to import
 
     with _open_batch(settings) as (job, locations, monitor), show_steps() as on_progress:
-        token = locations.ledger_token  # the step is a child process, whose arguments are stored
-        with override_variables({TOKEN_VARIABLE: token} if token else {}):
-            report = predict_locally(job, locations, settings.model.workspace, on_progress)
+        report = predict_locally(job, locations, settings.model.workspace, on_progress)
     return BatchOutcome.from_report(report, monitor)
 
 

@@ -71,13 +71,13 @@ def verify_model(
     return Reproduction(verdict=f"{uri}: {verdict}", notes=notes, data=data)
 
 
-def _open_cluster_ledger(recorded: ModelPackage, registry: Registry) -> str:
-    """Return the URL of the cluster's ledger, if the steps need its reviews or its erasure list."""
+def _open_cluster_ledger(recorded: ModelPackage, registry: Registry) -> tuple[str, str]:
+    """Return the URL and token of the cluster's ledger, if the steps need reviews or erasures."""
     reviewed = recorded.lineage.get("parameters", {}).get("values", {}).get("reviewed")
     is_needed = (reviewed is not None and not reviewed.get("ledger")) or _has_subjects(recorded)
     if not is_needed or LEDGER_URL in os.environ or registry.installation is None:
-        return ""
-    return registry.installation.open_ledger("training")
+        return "", ""
+    return registry.installation.open_records("training")
 
 
 def _has_subjects(recorded: ModelPackage) -> bool:
@@ -98,11 +98,16 @@ def _make_again(recorded: ModelPackage, folder: Path, registry: Registry) -> "Ve
     set_defaults(dict([PATIENT_THREADS]))  # read when the libraries are imported
     from sluice_pipelines.verification import make_again  # noqa: PLC0415 - slow to import
 
-    ledger = _open_cluster_ledger(recorded, registry)
+    ledger, token = _open_cluster_ledger(recorded, registry)
     ledgers = _list_ledgers(recorded, folder, registry)
     with show_steps() as on_progress:
         return make_again(
-            recorded, base=folder, on_progress=on_progress, ledgers=ledgers, ledger=ledger
+            recorded,
+            base=folder,
+            on_progress=on_progress,
+            ledgers=ledgers,
+            ledger=ledger,
+            ledger_token=token,
         )
 
 

@@ -81,4 +81,4 @@ def _forward(installation: ClusterServices, component: Component, port: int) -> 
         case Component.GATEWAY:
             return installation.open_gateway(port)
         case Component.LEDGER:
-            return installation.open_ledger("", port)
+            return installation.open_ledger(port)

@@ -211,7 +211,7 @@ class ClusterInstallation(Installation):
             yield str(URL(given).copy_set_param("namespace", namespace)), ""
             return
         with connect(self._target) as services:
-            url = URL(services.open_ledger("")).copy_set_param("namespace", services.namespace)
+            url = URL(services.open_ledger()).copy_set_param("namespace", services.namespace)
             yield str(url), services.find_ledger_token("log")
 
     @override

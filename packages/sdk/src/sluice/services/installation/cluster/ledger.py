@@ -33,12 +33,11 @@ def open_cluster_ledger(target: Target, role: str) -> Iterator[Ledger]:
 
 def open_with_role(installation: ClusterServices, role: str) -> Ledger:
     """Open the ledger with the token of a role, unless the user has set one."""
-    # Threads can use different roles, so the token must not pass through the environment.
-    url = installation.select_records(installation.open_ledger(""), role)
-    return open_ledger(url, token=installation.find_ledger_token(role))
+    url, token = installation.open_records(role)
+    return open_ledger(url, token=token)
 
 
 def _open_directly(target: Target, backends: Backends) -> Ledger:
     with connect(target) as installation:
-        url = installation.open_ledger("")
+        url = installation.open_ledger()
         return open_namespace_ledger(url, backends.ledger_token_file, installation.namespace)
