@@ -5,6 +5,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from sluice.services.deploy.apply import apply_manifest
 from sluice.services.installation.access import VIEW_DEPLOYMENTS
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
@@ -72,7 +73,8 @@ def test_an_applied_file_is_followed_by_the_next_step(target, installation, tmp_
         {"apiVersion": "sluice.dev/v1alpha1", **one} for one in (build_deployment(), TEMPLATE)
     )
     file.write_text("\n---\n".join(map(json.dumps, documents)))
-    assert installation.apply_file(file, on_applied=names.append) == (target, ["churn"])
+    applied_to, [deployment] = apply_manifest(target, file, names.append)
+    assert (applied_to, deployment.metadata.name) == (target, "churn")
     assert names == ["gatetemplate/common", "modeldeployment/churn"]
     [step] = installation.advise_after_apply(["churn"])
     assert ("sluice up" if target.traits.needs_start else "rollout watch churn") in step.text

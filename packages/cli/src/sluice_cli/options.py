@@ -2,7 +2,8 @@
 
 import inspect
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from enum import StrEnum
 from functools import wraps
 from pathlib import Path
@@ -64,6 +65,17 @@ def parse_pairs(typed: list[str] | None, option: str, key: str) -> list[tuple[st
     if any("=" not in pair for pair in typed or ()):
         raise typer.BadParameter(f"{option} must have the form {key}=VALUE")
     return [pair.partition("=")[::2] for pair in typed or ()]
+
+
+@contextmanager
+def report_as_usage() -> Iterator[None]:
+    """Report the failure of a service's argument check as a usage error, which exits with 2."""
+    from sluice.errors import SluiceError
+
+    try:
+        yield
+    except SluiceError as error:
+        raise typer.BadParameter(str(error)) from None
 
 
 def build_options(kind: Callable[..., T], parameters: Mapping[str, Any], **converted: Any) -> T:

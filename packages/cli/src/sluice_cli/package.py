@@ -34,10 +34,15 @@ def verify_and_print(
 
 
 def repair_and_print(
-    model: str, registry: "Registry", folders: Sequence[Path], output: Output
+    model: str,
+    target: Target,
+    workspace: Path,
+    registry: str,
+    folders: Sequence[Path],
+    output: Output,
 ) -> None:
-    """Repair a version with files from the packages in or below these folders."""
-    done = repair_package(model, registry, folders)
+    """Repair a version with files from the packages in or below these folders and the workspace."""
+    done = repair_package(model, target, workspace, registry, folders)
     if output is Output.JSON:
         kept = done.kept or None
         print_json({"digest": done.digest, "repaired": done.was_damaged, "damaged": kept})

@@ -7,6 +7,7 @@ from typing import Any
 import typer
 from sluice.services.messages.usage import UsageError
 from sluice.services.packages.importing import NAMED_TWICE, ImportSettings, import_package
+from sluice.services.tables.source_options import format_source
 
 from sluice_cli.options import Output, parse_pairs
 from sluice_cli.output import console, err_console, print_json, print_warning
@@ -25,7 +26,7 @@ def import_and_print(
     typed |= {name: _split(typed[name]) for name in _LISTS}
     typed["costs"] = dict(parse_pairs(typed["costs"], "--cost", "ERROR")) or None
     try:
-        settings = ImportSettings(source=source | {"path": data}, fills=dict(filled), **typed)
+        settings = ImportSettings(source=format_source(data, source), fills=dict(filled), **typed)
     except UsageError as error:
         raise typer.BadParameter(str(error)) from None
     with err_console.status("importing") as status, redirect_stdout(sys.stderr):  # models may print

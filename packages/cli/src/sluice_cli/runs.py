@@ -4,10 +4,8 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
-import typer
 from rich.markup import escape
 from rich.table import Table
-from sluice.errors import SluiceError
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.text import format_count
@@ -23,7 +21,7 @@ from sluice.services.training.runs import (
     run_to_dict,
 )
 
-from sluice_cli.options import Output
+from sluice_cli.options import Output, report_as_usage
 from sluice_cli.output import console, print_json
 
 _DIGEST_LENGTH: Final = len("sha256:") + 12
@@ -114,7 +112,5 @@ def _new_table(*columns: str) -> Table:
 
 
 def _pick_run(runs: Sequence[TrainingRun], text: str, target: Target) -> TrainingRun:
-    try:
+    with report_as_usage():
         return pick_run(runs, text, target)
-    except SluiceError as error:
-        raise typer.BadParameter(str(error)) from None

@@ -29,13 +29,11 @@ class AuditLogIntegrity(ClientBase):
                 unless `file` is given.
             key: A public key that must have signed the log, or endorsed the key that did.
         """
-        from sluice.services.audit_log.verification import verify_file, verify_installation
+        from sluice.services.audit_log.verification import verify_audit_log
 
         kept = [] if checkpoint is None else [make_absolute(checkpoint)]
         keys = [] if key is None else [key]
-        if file is None:
-            return verify_installation(self._target, None, kept, keys)
-        return verify_file(make_absolute(file), kept, keys)
+        return verify_audit_log(self._target, None, to_path(file), kept, keys)
 
     @public
     def checkpoint_audit_log(self, to: PathLike | None = None) -> str:

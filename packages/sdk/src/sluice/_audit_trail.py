@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public
+from sluice._options import to_names
 from sluice.errors import InvalidInputError
 
 if TYPE_CHECKING:
@@ -100,19 +101,10 @@ class AuditQuestions(ClientBase):
         limit: int | None = None,
     ) -> "list[AuditEntry]":
         """Return the matching entries in the order of the log, or only the last `limit`."""
-        from sluice.services.audit_trail.questions import EntryFilter, read_entries
-        from sluice.services.audit_trail.times import parse_range
+        from sluice.services.audit_trail.questions import read_entries
 
-        start, end = parse_range(since, until)
-        wanted = EntryFilter(
-            name=deployment or "",
-            kinds=(kinds,) if isinstance(kinds, str) else tuple(kinds),
-            model=model or "",
-            since=start,
-            until=end,
-            limit=limit or 0,
-        )
-        return read_entries(self._find_audit_source(), wanted)
+        source = self._find_audit_source()
+        return read_entries(source, deployment, to_names(kinds), model, since, until, limit)
 
     @public
     def export_dossier(

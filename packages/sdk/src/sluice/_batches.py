@@ -13,12 +13,13 @@ from sluice._base import PathLike, to_path
 from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
 from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
-from sluice._options import format_source, to_location, to_names
+from sluice._options import to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.messages.notices import inform
+from sluice.services.tables.source_options import format_source
 
 if TYPE_CHECKING:
     from sluice_components.predict.progress import OnRows

@@ -4,7 +4,6 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from datetime import timedelta
-from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -21,7 +20,7 @@ from sluice.services.messages.python_wording import render_stored
 from sluice.services.own_server.options import Server
 
 if TYPE_CHECKING:
-    from sluice_core.api.load import Documents
+    from sluice.services.deploy.release import DeployRequest
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
@@ -81,8 +80,7 @@ class Deployments(ClientBase):
         """
         from sluice_core.api.server import SERVER_PREFIX
 
-        from sluice.services.deploy.release import DeployRequest, deploy_model, deploy_server
-        from sluice.services.policy.label_options import parse_label_options
+        from sluice.services.deploy.release import deploy_model, deploy_server
 
         if not isinstance(model, ModelVersion | Server | str):
             raise InvalidInputError(
@@ -96,17 +94,17 @@ class Deployments(ClientBase):
                 hint="pass a dict with fields of the spec, or use `apply()` for a file",
                 code="InvalidType",
             )
-        name = "" if name is None else require_text(name, "name")
-        arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
-        request = DeployRequest(
-            model=SERVER_PREFIX if isinstance(model, Server) else model,
-            name=name,
-            has_labels=labels,
-            labels=arrival,
-            is_batch=batch,
-            policy=policy or {},
+        request = build_deploy_request(
+            SERVER_PREFIX if isinstance(model, Server) else model,
+            name,
+            policy,
+            labels=labels,
+            label_maturity=label_maturity,
+            label_default=label_default,
+            batch=batch,
         )
         if isinstance(model, Server):
+            name = request.name
             with reword_notices(_ARGUMENTS):
                 exact = deploy_server(self._target, self._workspace, request, model)
         else:
@@ -141,12 +139,11 @@ class Deployments(ClientBase):
             server: Your own model server, instead of a registered model.
         """
         from sluice.services.deploy.new_file import write_new_file
-        from sluice.services.policy.label_options import parse_label_options
+        from sluice.services.policy.label_options import parse_policy_options
 
         require_text(name, "name")
         path = Path(file).expanduser() if file else None
-        arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
-        policy = {"has_labels": labels, "labels": arrival, "is_batch": batch}
+        policy = parse_policy_options(label_maturity, label_default, labels=labels, batch=batch)
         with nullcontext() if server is None else reword_notices(_ARGUMENTS):
             path, _ = write_new_file(self._target, name, path, self._workspace, server, **policy)
         return make_absolute(path)
@@ -161,31 +158,21 @@ class Deployments(ClientBase):
         Args:
             manifest: The path of a YAML file, one object as a dict, or a list of objects.
         """
-        from sluice.services.approvals.attach import attach_to_deployments
-        from sluice.services.approvals.pinning import pin_digests
-        from sluice.services.installation.choice import choose_installation
+        from sluice.services.deploy.apply import apply_manifest
         from sluice.services.messages.notices import inform
         from sluice.services.rollouts.waiting import find_desired
 
-        (wanted, file), target = _load(manifest), self._target
-        installation, base = choose_installation(target), file.parent if file else Path.cwd()
-        if wanted.deployments:
-            installation.check_workspace(self._workspace)
-        wanted = pin_digests(target, wanted, self._workspace)
-        announce = inform if target.traits.is_shared else lambda _: None
-        target = installation.apply(
-            wanted, source=str(file or "manifest"), base=base, on_applied=announce
+        announce = inform if self._target.traits.is_shared else lambda _: None
+        target, deployments = apply_manifest(
+            self._target, _to_manifest(manifest), announce, self._workspace, start=True
         )
-        if wanted.deployments:
-            installation.ensure_running(self._workspace)
-        names = (one.metadata.name for one in wanted.deployments)
-        attach_to_deployments(target, names, self._workspace)
         return [
             Rollout(name=one.metadata.name, _target=target, _model=find_desired(one.to_dict()))
-            for one in wanted.deployments
+            for one in deployments
         ]
 
     @public
+    @translate_errors(_PLAN_ARGUMENTS)
     def plan(
         self,
         manifest: Manifest,
@@ -202,14 +189,16 @@ class Deployments(ClientBase):
             label_coverage: The share of the predictions that get a label.
             label_delay: The delay until a label arrives, such as `24h`.
         """
-        from sluice.services.messages.durations import parse_label_delay
         from sluice.services.policy.plan import build_plans, list_notes
-        from sluice.services.policy.plan_forecast import LabelTraffic
 
-        with translate_errors(_PLAN_ARGUMENTS):
-            delay = parse_label_delay(label_delay)
-            traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=delay)
-        wanted, file = _load(manifest)
+        plans = build_plans(
+            _to_manifest(manifest),
+            self._target,
+            self._workspace,
+            rate=rate,
+            label_coverage=label_coverage,
+            label_delay=label_delay,
+        )
         return [
             RolloutPlan(
                 name=one["name"],
@@ -218,9 +207,7 @@ class Deployments(ClientBase):
                 notes=tuple(map(render_stored, list_notes(one))),
                 details=one,
             )
-            for one in build_plans(
-                wanted, str(file or "manifest"), self._target, traffic, self._workspace
-            )
+            for one in plans
         ]
 
     @public
@@ -292,7 +279,8 @@ class Deployments(ClientBase):
         home, workspace = self._target.home, self._workspace
         if host is None and metrics_port is None:
             return local.ensure_running(home, workspace, port).url
-        port, address = local.choose_address(home, port, host and _parse_host(host), may_move=True)
+        host = host and local.parse_host(host)
+        port, address = local.choose_address(home, port, host, may_move=True)
         return local.start(home, port, workspace, metrics_port, address).url
 
     @public
@@ -312,20 +300,23 @@ class Deployments(ClientBase):
             )
 
 
-def _parse_host(host: str) -> str:
-    try:
-        return str(ip_address("127.0.0.1" if host == "localhost" else host))
-    except ValueError:
-        raise InvalidInputError(
-            f"`host` is {host!r}", hint="pass an IP address of this machine", code="InvalidValue"
-        ) from None
+def build_deploy_request(
+    model: ModelVersion | str,
+    name: str | None,
+    policy: Mapping[str, Any] | None,
+    **options: Any,
+) -> "DeployRequest":
+    """Return the request for the arguments of `deploy`, which the deploy task shares."""
+    from sluice.services.deploy.release import DeployRequest
+    from sluice.services.policy.label_options import parse_policy_options
+
+    name = "" if name is None else require_text(name, "name")
+    return DeployRequest(
+        model=model, name=name, policy=policy or {}, **parse_policy_options(**options)
+    )
 
 
-def _load(manifest: Manifest) -> tuple["Documents", Path | None]:
-    """Return the objects of a manifest, and its file if it has one."""
-    from sluice_core.api.load import load_documents, parse_documents
-
+def _to_manifest(manifest: Manifest) -> Path | Sequence[Mapping[str, Any]]:
     if isinstance(manifest, str | os.PathLike):
-        file = make_absolute(manifest)
-        return load_documents(file), file
-    return parse_documents(list(manifest) if isinstance(manifest, Sequence) else [manifest]), None
+        return make_absolute(manifest)
+    return list(manifest) if isinstance(manifest, Sequence) else [manifest]

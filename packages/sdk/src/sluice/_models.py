@@ -13,18 +13,18 @@ from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._display import build_frame
 from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
-from sluice._options import format_source, to_location, to_names, warn_all
+from sluice._options import to_location, to_names, warn_all
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.messages.notices import inform
+from sluice.services.tables.source_options import format_source
 
 if TYPE_CHECKING:
     import pandas as pd
     from sluice_components.registry import RegisteredVersion
 
-    from sluice.services.installation.registry import Registry
     from sluice.services.predict.settings import ModelSettings
 
 ModelReference = ModelVersion | PathLike
@@ -297,8 +297,9 @@ class Models(ClientBase):
             )
         with translate_errors(_ARGUMENTS | {"--from": "copies"}):
             located = self._locate_model(model)
-            with self._open_model_registry(model, registry) as opened:
-                done = repair_package(located.model, opened, [*folders, located.workspace])
+            done = repair_package(
+                located.model, located.place, located.workspace, registry, folders
+            )
         return PackageRepair(
             digest=done.digest, was_damaged=done.was_damaged, moved_to=done.kept or None
         )
@@ -323,14 +324,6 @@ class Models(ClientBase):
             registry=registry or (tracking_uri(model.workspace) if model.workspace else ""),
             digest=model.digest,
         )
-
-    @contextmanager
-    def _open_model_registry(self, model: ModelReference, named: str = "") -> Iterator["Registry"]:
-        from sluice.services.installation.registry_access import open_registry
-
-        located = self._locate_model(model)
-        with open_registry(located.place, located.workspace, named) as registry:
-            yield registry
 
     def _build_version(self, found: "RegisteredVersion", *, is_own: bool = True) -> ModelVersion:
         from sluice.services.installation.choice import choose_installation

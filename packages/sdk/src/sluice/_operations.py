@@ -174,14 +174,9 @@ class Operations(ClientBase):
         """
         from sluice.services.impact.change_kind import ChangeKind
         from sluice.services.impact.inventory import Scope
-        from sluice.services.impact.trace import trace_impact
+        from sluice.services.impact.trace import check_draft, trace_impact
 
         chosen = _choose(ChangeKind, kind, "kind")
-        if to is not None and chosen is not ChangeKind.FILE:
-            raise InvalidInputError(
-                '`to` applies only to a project file, as in impact("file", "sluice.yaml", to=...)',
-                code="ConflictingArguments",
-            )
         places = [projects] if isinstance(projects, str | os.PathLike) else projects
         scope = Scope(
             target=self._target,
@@ -190,6 +185,7 @@ class Operations(ClientBase):
             registry=registry,
         )
         with translate_errors(_IMPACT):
+            check_draft(chosen, to)
             draft = make_absolute(to) if to else None
             found = trace_impact(scope, chosen, to_location(name, "name"), draft)
         return build_impact(found, _IMPACT)

@@ -1,9 +1,7 @@
 """Validates arguments, and names them in messages that the CLI shares."""
 
-import json
 import os
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from sluice._base import make_absolute
 from sluice.errors import InvalidInputError
@@ -36,15 +34,6 @@ def to_location(value: object, argument: str) -> str:
             f"`{argument}` is {found}", hint="pass a path or a URI", code="InvalidValue"
         )
     return os.path.expanduser(value)  # noqa: PTH111 - a Path would change a URL
-
-
-def format_source(path: str, options: Mapping[str, Any] | None, query: str = "") -> dict[str, str]:
-    """Return the keys of a project's `source`, with the values as on the command line."""
-    keys = {
-        key: value if isinstance(value, str) else json.dumps(value, default=str)
-        for key, value in (options or {}).items()
-    }
-    return keys | {"path": path} | ({"query": query} if query else {})
 
 
 def warn_all(texts: Iterable[str], arguments: Mapping[str, str]) -> None:

@@ -1,7 +1,6 @@
 """The Kubeflow training pipeline of a project, and its schedule."""
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -48,6 +47,7 @@ class TrainingPipeline:
     _options: "PipelineOptions" = field(repr=False)
 
     @public
+    @translate_errors(_ARGUMENTS)
     def compile(self, path: PathLike, *, objects: bool = False) -> None:
         """Write the pipeline to a YAML file.
 
@@ -55,10 +55,9 @@ class TrainingPipeline:
             path: The file to write.
             objects: Whether to write a Pipeline and a PipelineVersion for kubectl.
         """
-        from sluice.services.training.remote import compile_for_cluster
+        from sluice.services.training.pipeline import compile_for_cluster
 
-        with self._resolve(kubeflow=False) as options:
-            text = compile_for_cluster(options, objects=objects)
+        text = compile_for_cluster(self._options, objects=objects)
         make_absolute(path).write_text(text, encoding="utf-8")
 
     @public
@@ -69,47 +68,36 @@ class TrainingPipeline:
         return upload_project(self._options)
 
     @public
+    @translate_errors(_ARGUMENTS)
     def schedule(self, cron: str) -> Schedule:
         """Train on a schedule, which replaces the project's previous one.
 
         Args:
             cron: The minute, hour, day, month and weekday in UTC, such as `30 4 * * 1`.
         """
-        from sluice.services.training.remote import replace_schedule
+        from sluice.services.training.pipeline import replace_schedule
 
-        require_text(cron, "cron")
-        with self._resolve(kubeflow=True) as options:
-            made = replace_schedule(options, cron)
+        made = replace_schedule(self._options, require_text(cron, "cron"))
         return build_schedule(made["name"], made)
 
     @public
+    @translate_errors(_ARGUMENTS)
     def schedules(self) -> list[Schedule]:
         """Return the project's schedules."""
-        from sluice.services.training.remote import find_schedules
+        from sluice.services.training.pipeline import list_schedules
 
-        with self._resolve(kubeflow=True) as options:
-            return [build_schedule(one["name"], one) for one in find_schedules(options)]
+        return [build_schedule(one["name"], one) for one in list_schedules(self._options)]
 
     @public
+    @translate_errors(_ARGUMENTS)
     def unschedule(self) -> bool:
         """Delete the schedule, and return whether there was one. Active runs continue."""
-        from sluice.services.training.remote import delete_schedules
+        from sluice.services.training.pipeline import unschedule
 
-        with self._resolve(kubeflow=True) as options:
-            deleted, disabled = delete_schedules(options)
+        deleted, disabled = unschedule(self._options)
         if disabled:
             warn(
                 "a schedule was disabled but not deleted, because a run is still active; call"
                 " `unschedule()` again when it has finished"
             )
         return bool(deleted or disabled)
-
-    @contextmanager
-    def _resolve(self, *, kubeflow: bool) -> Iterator["PipelineOptions"]:
-        from sluice.services.training.installation import resolve_options
-
-        with (
-            translate_errors(_ARGUMENTS),
-            resolve_options(self._options, kubeflow=kubeflow) as found,
-        ):
-            yield found

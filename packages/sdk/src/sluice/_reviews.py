@@ -1,7 +1,6 @@
 """The review queue."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -103,15 +102,12 @@ class Reviews(ClientBase):
             queue.restore([one.row for one in given])
         return result
 
-    @contextmanager
-    def _open_queue(self, name: str = "") -> Iterator["ReviewQueue"]:
-        from sluice.services.installation.ledger_access import open_target_ledger
-        from sluice.services.review.queue import ReviewQueue, warn_if_not_deployed
+    def _open_queue(self, name: str = "") -> AbstractContextManager["ReviewQueue"]:
+        from sluice.services.installation.ledger_access import require_ledger
+        from sluice.services.review.queue import open_queue
 
-        with open_target_ledger(self._target, "review") as ledger:
-            if name:
-                warn_if_not_deployed(self._target, name)
-            yield ReviewQueue(ledger, self._target)
+        require_ledger(self._target)
+        return open_queue(self._target, None, name)
 
 
 def _warn_without_inputs(queue: "ReviewQueue") -> None:

@@ -62,17 +62,17 @@ class Stages(Models):
         """
         from sluice.services.packages.signing import sign_model
 
-        with translate_errors(_ARGUMENTS), self._open_model_registry(model) as registry:
-            location = self._locate_model(model).model
-            return sign_model(location, registry, to_path(key), to_path(signature))
+        with translate_errors(_ARGUMENTS):
+            found, files = self._locate_model(model), (to_path(key), to_path(signature))
+            return sign_model(found.model, found.place, found.workspace, "", *files)
 
     @public
     def bill_of_materials(self, model: ModelReference) -> dict[str, Any]:
         """Return the CycloneDX document of a version or a package folder."""
         from sluice.services.packages.bom import describe_model
 
-        with self._open_model_registry(model) as registry:
-            return describe_model(self._locate_model(model).model, registry)
+        found = self._locate_model(model)
+        return describe_model(found.model, found.place, found.workspace)
 
     @public
     def attest(self, model: ModelReference) -> list[str]:
@@ -150,10 +150,8 @@ class Stages(Models):
         Raises:
             SluiceError: The statement is refused. Its code identifies the cause.
         """
-        from sluice.services.messages.usage import check_usage
         from sluice.services.stages.promotion import PromotionRequest, Site, promote_model
 
-        check_usage({"specify `to` or `to_file`": not (to or to_file)})
         request = PromotionRequest(
             name=name,
             source=Site(target=self._target, workspace=self._workspace),

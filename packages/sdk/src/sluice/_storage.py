@@ -33,10 +33,11 @@ class Storage(ClientBase):
         Raises:
             InvalidInputError: The client is for a cluster.
         """
-        from sluice.services.erasure.garbage import collect_garbage, parse_age
+        from sluice.services.erasure.garbage import collect_garbage
 
-        age = parse_age(older_than)
-        return collect_garbage(self._target, self._workspace, age, models=models, dry_run=dry_run)
+        return collect_garbage(
+            self._target, self._workspace, older_than, models=models, dry_run=dry_run
+        )
 
     @public
     def get_retention(self) -> int | None:

@@ -12,7 +12,7 @@ from sluice_base.environment import set_variables
 
 from sluice._boundary import public
 from sluice._client import Client
-from sluice._options import require_text
+from sluice._deployments import build_deploy_request
 from sluice._rollout import check_timeout
 from sluice._training_request import require_mapping
 from sluice.errors import InvalidInputError, RolloutError, SluiceError
@@ -40,21 +40,12 @@ class _TaskClient(Client):
         }
 
     def run_deploy(self, idempotency_key: str = "", **arguments: Any) -> Plain:
-        from sluice.services.deploy.release import DeployRequest
         from sluice.services.deploy.task import deploy_once
-        from sluice.services.policy.label_options import parse_label_options
 
         _check_arguments("deploy", self.deploy, arguments)
-        name, has_labels = arguments.get("name"), arguments.get("labels", True)
-        maturity, default = arguments.get("label_maturity"), arguments.get("label_default")
-        request = DeployRequest(
-            model=self._parse_model(arguments["model"]),
-            name="" if name is None else require_text(name, "name"),
-            has_labels=has_labels,
-            labels=parse_label_options(maturity, default, has_labels=has_labels),
-            is_batch=arguments.get("batch", False),
-            policy=require_mapping(arguments.get("policy"), "policy"),
-        )
+        model, name = self._parse_model(arguments.pop("model")), arguments.pop("name", None)
+        policy = require_mapping(arguments.pop("policy", None), "policy")
+        request = build_deploy_request(model, name, policy, **arguments)
         return asdict(deploy_once(self._target, self._workspace, request, idempotency_key))
 
     def run_wait(self, rollout: Any, *, bake: bool = True, timeout: float | None = None) -> Plain:

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from sluice.services.installation.choice import choose_installation
+from sluice.services.deploy.apply import apply_manifest
 from sluice.services.installation.target import Target
 from sluice_core.errors import SpecError
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
@@ -80,9 +80,9 @@ def test_the_retraining_project_is_resolved_relative_to_the_applied_file(tmp_pat
     spec = {"model": {"uri": "models:/churn@challenger"}, "retraining": {"project": "sluice.yaml"}}
     file, home = tmp_path / "churn.yaml", Home(root=tmp_path / "home")
     file.write_text(json.dumps(wanted("", **spec).to_dict()))
-    installation = choose_installation(Target(home=home.root))
+    target = Target(home=home.root)
     with raises(SpecError, "ProjectFileNotFound", "sluice.yaml"):
-        installation.apply_file(file)
+        apply_manifest(target, file)
     (tmp_path / "sluice.yaml").touch()
-    installation.apply_file(file)
+    apply_manifest(target, file)
     assert home.wanted(NAME).spec.retraining.project == str(tmp_path / "sluice.yaml")

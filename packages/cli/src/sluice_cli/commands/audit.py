@@ -47,16 +47,13 @@ def verify(
     Truncation can be detected only up to a checkpoint that was kept outside the database. The exit
     code is 1 if a problem was found.
     """
-    from sluice.services.audit_log.verification import verify_file, verify_installation
+    from sluice.services.audit_log.verification import verify_audit_log
 
     from sluice_cli.output import print_json
 
     if file and ledger:
         raise typer.BadParameter("--file is verified offline, so omit --ledger")
-    if file:
-        result = verify_file(file, checkpoint or (), key or ())
-    else:
-        result = verify_installation(target, ledger, checkpoint or (), key or ())
+    result = verify_audit_log(target, ledger, file, checkpoint or (), key or ())
     if output is Output.JSON:
         print_json(result.to_dict())
     else:

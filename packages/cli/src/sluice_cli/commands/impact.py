@@ -12,6 +12,7 @@ from sluice_cli.options import (
     OutputOption,
     WorkspaceOption,
     expand_path,
+    report_as_usage,
     warn_about_workspace,
     with_target,
 )
@@ -60,17 +61,15 @@ def impact(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the steps, models and deployments that a planned change would affect."""
-    if to is not None and kind is not ChangeKind.FILE:
-        raise typer.BadParameter(
-            "--to applies only to a project file, as in: sluice impact file sluice.yaml"
-        )
-    warn_about_workspace(target, line)
     from sluice.services.impact.inventory import Scope
-    from sluice.services.impact.trace import trace_impact
+    from sluice.services.impact.trace import check_draft, trace_impact
 
     from sluice_cli.impact import print_impact, track_models
     from sluice_cli.output import print_json
 
+    with report_as_usage():
+        check_draft(kind, to)
+    warn_about_workspace(target, line)
     scope = Scope(
         target=target,
         projects=files or (),

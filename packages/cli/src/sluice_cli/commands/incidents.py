@@ -9,6 +9,7 @@ from sluice_cli.options import (
     Output,
     OutputOption,
     complete_deployment,
+    is_typed,
     read_target,
     with_target,
 )
@@ -52,8 +53,7 @@ def list_incidents(
         show_incidents(target, deployment, output, only_open=only_open)
         return
     # Ignoring an option such as `--context` would make the subcommand act on the wrong target.
-    sources = map(line.get_parameter_source, line.params)
-    if any(source and source.name == "COMMANDLINE" for source in sources):
+    if any(is_typed(line, name) for name in line.params):
         raise typer.BadParameter(f"put the options after `{line.invoked_subcommand}`")
 
 

@@ -1,6 +1,5 @@
 """`sluice up`, `down`, `apply` and `delete`: run local mode, and manage deployments."""
 
-from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -8,17 +7,20 @@ import typer
 from sluice.services import defaults
 from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
-from sluice_cli.options import HomeOption, WorkspaceOption, is_typed, with_target_excluding
+from sluice_cli.options import (
+    HomeOption,
+    WorkspaceOption,
+    is_typed,
+    report_as_usage,
+    with_target_excluding,
+)
 
 
 def _parse_host(typed: str) -> str:
-    from ipaddress import ip_address
+    from sluice.services.installation.local.control import parse_host
 
-    try:
-        return str(ip_address("127.0.0.1" if typed == "localhost" else typed))
-    except ValueError:
-        advice = "use an address of this machine, or 0.0.0.0 for all interfaces"
-        raise typer.BadParameter(f"{typed!r} is not an IP address; {advice}") from None
+    with report_as_usage():
+        return parse_host(typed)
 
 
 def up(
@@ -84,17 +86,14 @@ def apply(
     ],
 ) -> None:
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
-    from sluice.services.approvals.attach import attach_to_deployments
-    from sluice.services.approvals.pinning import pin_digests
+    from sluice.services.deploy.apply import apply_manifest
     from sluice.services.installation.choice import choose_installation
     from sluice.services.installation.home import report_new_home
 
     with report_new_home(target):
-        target, deployments = choose_installation(target).apply_file(
-            file, partial(pin_digests, target), lambda name: _print(f"{name} applied")
-        )
-        attach_to_deployments(target, deployments)
-        for step in choose_installation(target).advise_after_apply(deployments):
+        target, deployments = apply_manifest(target, file, lambda name: _print(f"{name} applied"))
+        names = [one.metadata.name for one in deployments]
+        for step in choose_installation(target).advise_after_apply(names):
             _print(step.text, "yellow" if step.is_warning else None)
 
 

@@ -222,13 +222,11 @@ def sign_package(
     _require_registered(target, model)
     from dataclasses import asdict
 
-    from sluice.services.installation.registry_access import open_registry
     from sluice.services.packages.signing import sign_model
 
     from sluice_cli.stages import print_result
 
-    with open_registry(target, workspace, registry) as opened:
-        done = sign_model(model, opened, key, signature)
+    done = sign_model(model, target, workspace, registry, key, signature)
     lines = f"{done.model}: signed, {done.digest}", f"signature: {done.location}"
     print_result(asdict(done), lines, output)
 
@@ -244,13 +242,11 @@ def print_bom(
 ) -> None:
     """Print a package's CycloneDX bill of materials. The output is always JSON."""
     _require_registered(target, model)
-    from sluice.services.installation.registry_access import open_registry
     from sluice.services.packages.bom import describe_model
 
     from sluice_cli.output import print_json
 
-    with open_registry(target, workspace, registry) as opened:
-        print_json(describe_model(model, opened))
+    print_json(describe_model(model, target, workspace, registry))
 
 
 @app.command("repair")
@@ -277,12 +273,9 @@ def repair_package(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Restore the damaged package of a registered version from intact copies of its files."""
-    from sluice.services.installation.registry_access import open_registry
-
     from sluice_cli.package import repair_and_print
 
-    with open_registry(target, workspace, registry) as opened:
-        repair_and_print(model, opened, [*(backup or ()), workspace], output)
+    repair_and_print(model, target, workspace, registry, backup or (), output)
 
 
 def _require_registered(target: Target, model: str) -> None:

@@ -39,14 +39,13 @@ def compile_pipeline(
     to: Annotated[Path | None, typer.Option("--to", help="output file; defaults to stdout")] = None,
 ) -> None:
     """Compile the project's pipeline for Kubeflow."""
-    from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, compile_for_cluster
+    from sluice.services.training import pipeline
+    from sluice.services.training.remote import PipelineOptions
 
     from sluice_cli.output import print_line
 
     given = PipelineOptions(file=file, settings=settings, image=image, target=target)
-    with resolve_options(given, kubeflow=False) as options:
-        text = compile_for_cluster(options, objects=objects)
+    text = pipeline.compile_for_cluster(given, objects=objects)
     if to is None:
         typer.echo(text, nl=False)
     else:
@@ -92,14 +91,13 @@ def schedule_pipeline(
 
     Kubeflow interprets the time as UTC, unless its cronScheduleTimezone specifies another zone.
     """
-    from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, format_schedule, replace_schedule
+    from sluice.services.training import pipeline
+    from sluice.services.training.remote import PipelineOptions, format_schedule
 
     from sluice_cli.output import print_json, print_line
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
-    with resolve_options(given, kubeflow=True) as options:
-        made = replace_schedule(options, cron)
+    made = pipeline.replace_schedule(given, cron)
     if output is Output.JSON:
         print_json(made)
     else:
@@ -117,14 +115,13 @@ def list_schedules(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the project's schedules."""
-    from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, find_schedules, format_schedule
+    from sluice.services.training import pipeline
+    from sluice.services.training.remote import PipelineOptions, format_schedule
 
     from sluice_cli.output import print_json, print_line
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
-    with resolve_options(given, kubeflow=True) as options:
-        found = find_schedules(options, name)
+    found = pipeline.list_schedules(given, name)
     if output is Output.JSON:
         print_json(found)
         return
@@ -145,14 +142,13 @@ def unschedule_pipeline(
 ) -> None:
     """Delete the project's schedules. Active runs continue."""
     from sluice.services.messages.text import format_count
-    from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, delete_schedules
+    from sluice.services.training import pipeline
+    from sluice.services.training.remote import PipelineOptions
 
     from sluice_cli.output import print_line
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
-    with resolve_options(given, kubeflow=True) as options:
-        gone, kept = delete_schedules(options, name)
+    gone, kept = pipeline.unschedule(given, name)
     if gone or not kept:
         print_line(
             f"deleted {format_count(gone, 'schedule')}" if gone else "no schedules to delete"

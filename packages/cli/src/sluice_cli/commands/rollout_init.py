@@ -111,10 +111,9 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     """
     typed = locals() | {"target": label, "source": dict(parse_pairs(source, "--source", "KEY"))}
     from sluice.services.deploy.new_file import write_new_file
-    from sluice.services.policy.label_options import parse_label_options
+    from sluice.services.policy.label_options import parse_policy_options
 
-    labels = parse_label_options(label_maturity, label_default, has_labels=not no_labels)
-    policy = {"has_labels": not no_labels, "labels": labels, "is_batch": batch}
+    policy = parse_policy_options(label_maturity, label_default, labels=not no_labels, batch=batch)
     given = {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}
     server = Server(**given) if given else None
     typer.echo(write_new_file(target, name, file, workspace, server, **policy)[1])

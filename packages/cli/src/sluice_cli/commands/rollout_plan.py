@@ -27,11 +27,11 @@ def plan(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Show the steps and gates of a ModelDeployment file, and forecast the time to a verdict."""
-    from sluice.services.messages.durations import parse_label_delay
-    from sluice.services.policy.plan import plan_file
-    from sluice.services.policy.plan_forecast import LabelTraffic
+    from sluice.services.policy.plan import build_plans
 
     from sluice_cli.plan import show_plans
 
-    traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=parse_label_delay(label_delay))
-    show_plans(plan_file(file, target, traffic, workspace), output)
+    plans = build_plans(
+        file, target, workspace, rate=rate, label_coverage=label_coverage, label_delay=label_delay
+    )
+    show_plans(plans, output)

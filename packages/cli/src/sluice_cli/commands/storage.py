@@ -36,12 +36,11 @@ def gc(
     Deployed and aliased models, files that are in use, and the audit log are never deleted.
     """
     from sluice.services.backup.streams import format_size
-    from sluice.services.erasure.garbage import collect_garbage, parse_age
+    from sluice.services.erasure.garbage import collect_garbage
 
     from sluice_cli.output import print_json, print_text
 
-    age = parse_age(older_than)
-    result = collect_garbage(target, workspace, age, models=models, dry_run=dry_run)
+    result = collect_garbage(target, workspace, older_than, models=models, dry_run=dry_run)
     if output is Output.JSON:
         print_json(result.to_dict())
         return

@@ -12,16 +12,14 @@ from sluice_operator.registry.uri import parse_alias
 
 from sluice.services.approvals.attach import build_from_package
 from sluice.services.installation.governance_objects import is_governed
-from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import inform
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import Model, list_revisions
 
 
-def pin_digests(
-    target: Target, wanted: Documents, workspace: Path = DEFAULT_WORKSPACE
-) -> Documents:
+def pin_digests(target: Target, wanted: Documents, workspace: Path) -> Documents:
     """Return the objects with the digest of each governed model that lacks one."""
     # With several namespaces, a policy in the same file may be meant for other deployments.
     has_policy = not target.traits.has_namespaces and any(

@@ -60,6 +60,19 @@ class AuditVerification:
         return {"passed": self.passed, **asdict(self)}
 
 
+def verify_audit_log(
+    target: Target,
+    url: str | None,
+    file: Path | None,
+    checkpoints: Sequence[Path],
+    keys: Sequence[str],
+) -> AuditVerification:
+    """Verify a downloaded log if there is a file, or else that of the ledger."""
+    if file:
+        return verify_file(file, checkpoints, keys)
+    return verify_installation(target, url, checkpoints, keys)
+
+
 def verify_installation(
     target: Target,
     url: str | None = None,

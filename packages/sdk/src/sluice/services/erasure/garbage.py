@@ -64,7 +64,7 @@ class GarbageCollection:
         return asdict(self) | {"size": self.size}
 
 
-def parse_age(age: str | timedelta) -> timedelta:
+def _parse_age(age: str | timedelta) -> timedelta:
     """Return the age in a text such as `30d`.
 
     Raises:
@@ -79,14 +79,15 @@ def parse_age(age: str | timedelta) -> timedelta:
 
 
 def collect_garbage(
-    target: Target, workspace: Path, older_than: timedelta, *, models: bool, dry_run: bool
+    target: Target, workspace: Path, older_than: str | timedelta, *, models: bool, dry_run: bool
 ) -> GarbageCollection:
     """Delete what was last used before `older_than`, and the ledger's expired records.
 
     Raises:
-        InvalidInputError: The target is a cluster.
+        InvalidInputError: The age is invalid, or the target is a cluster.
         NotFoundError: There is neither a workspace nor a state directory.
     """
+    age = _parse_age(older_than)
     if not target.traits.reads_local_files:
         raise InvalidInputError(
             "gc frees only local data; in a cluster, use the ledger's retention period and the"
@@ -103,7 +104,7 @@ def collect_garbage(
         place=Workspace(root=workspace.resolve()),
         home=Home(root=target.home),
         inventory=take_model_inventory(target, workspace),
-        before=time.time() - older_than.total_seconds(),
+        before=time.time() - age.total_seconds(),
         dry_run=dry_run,
     )
     collector.clean_workspace(models=models)

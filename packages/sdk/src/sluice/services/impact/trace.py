@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.masking import hide_passwords
-from sluice_base.text import Text, join_texts
+from sluice_base.text import Phrase, Text, join_texts
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_components.project.yaml_document import read_document
 
+from sluice.errors import InvalidInputError
 from sluice.services.impact.change import Change
 from sluice.services.impact.change_kind import ChangeKind
 from sluice.services.impact.column import ColumnChange
@@ -19,6 +20,19 @@ from sluice.services.impact.file import FileChange
 from sluice.services.impact.inventory import Inventory, Scope, take_inventory
 from sluice.services.impact.package import PackageChange
 from sluice.services.impact.step import StepChange
+
+
+def check_draft(kind: ChangeKind, to: object) -> None:
+    """Raise `InvalidInputError` if there is an edited copy of something other than a file."""
+    if to is not None and kind is not ChangeKind.FILE:
+        example = Phrase(
+            cli="in: sluice impact file sluice.yaml",
+            python='in impact("file", "sluice.yaml", to=...)',
+        )
+        raise InvalidInputError(
+            Text("{--to} applies only to a project file, as {}", example),
+            code="ConflictingArguments",
+        )
 
 
 def trace_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None) -> dict[str, Any]:

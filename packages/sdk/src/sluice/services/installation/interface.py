@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, NamedTuple, Protocol
 
 from sluice_core.api.gate_templates import Templates
-from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import Object
@@ -117,19 +117,6 @@ class Installation(ABC):
         Raises:
             SpecError: An object is for another namespace, or references a missing template.
         """
-
-    def apply_file(
-        self,
-        file: Path,
-        prepare: Callable[[Documents], Documents] = lambda wanted: wanted,
-        on_applied: Callable[[str], None] = lambda _: None,
-    ) -> tuple[Target, list[str]]:
-        """Apply a file's objects. Return the target with their namespace, and the deployments."""
-        wanted = prepare(load_documents(file))
-        is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
-        base = Path.cwd() if is_stream else file.parent
-        target = self.apply(wanted, source=str(file), base=base, on_applied=on_applied)
-        return target, [one.metadata.name for one in wanted.deployments]
 
     @abstractmethod
     def advise_after_apply(self, deployments: list[str]) -> Iterator[NextStep]:

@@ -1,7 +1,6 @@
 """Opens the ledger that a command's options select: a URL, a cluster's, or the local one."""
 
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing
 
 from sluice_base.text import Text
 from sluice_ledger.errors import LedgerError
@@ -34,14 +33,14 @@ def open_named_ledger(
     return choose_installation(target).open_ledger(role, may_create=may_create)
 
 
-@contextmanager
-def open_target_ledger(target: Target, role: str) -> Iterator[Ledger]:
-    """Open the existing ledger of an installation, for the Python API.
+def open_target_ledger(target: Target, role: str) -> AbstractContextManager[Ledger]:
+    """Open the existing ledger of an installation, for the Python API."""
+    require_ledger(target)
+    return open_named_ledger(target, None, role)
 
-    Raises:
-        LedgerError: There is no such ledger.
-        ClusterError: The cluster's ledger cannot be reached.
-    """
+
+def require_ledger(target: Target) -> None:
+    """Raise `LedgerError`, with advice for the Python API, if the installation has no ledger."""
     if not choose_installation(target).has_ledger():
         raise LedgerError(
             f"there is no ledger in {target.home}",
@@ -49,5 +48,3 @@ def open_target_ledger(target: Target, role: str) -> Iterator[Ledger]:
             " use `Client(namespace=...)` for a cluster",
             code="LedgerNotFound",
         )
-    with open_named_ledger(target, None, role) as ledger:
-        yield ledger

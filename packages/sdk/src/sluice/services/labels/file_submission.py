@@ -78,7 +78,7 @@ def submit_records(
     counts: Counter[str] = Counter()
     contradictions: list[str] = []
     refused: list[tuple[str, Refusal]] = []
-    unpredicted: dict[str, None] = {}
+    unpredicted: list[str] = []
     retention_days = 0
     batches = (
         (records[start : start + BATCH], take)
@@ -98,20 +98,11 @@ def submit_records(
             raise
         counts.update({name: getattr(taken, name) for name in _COUNTS})
         contradictions += _format_contradictions(taken.contradictions, batch)
-        unpredicted |= dict.fromkeys(taken.unpredicted)
+        unpredicted += taken.unpredicted
         retention_days = taken.retention_days or retention_days
         refused += ((batch[one.index].location, one) for one in taken.refused)
     show(_format_summary(target, what, counts, contradictions))
-    if unpredicted:
-        shown = ", ".join(map(repr, list(unpredicted)[:_MAX_SHOWN]))
-        warn(
-            Text(
-                "no model has predicted {} recently, so these labels count as errors; if they are"
-                " other names for the model's classes, use the model's names and submit them with"
-                " {--correct}",
-                shown,
-            )
-        )
+    warn_about_classes(unpredicted)
     ids = [one.record.request_id for records, _ in parts for one in records]
     if ids and counts["unanswered"] == len(ids):
         _warn_about_ids(what, ids)
@@ -123,6 +114,19 @@ def submit_records(
 
 
 _COUNTS = ("new", "unanswered", "corrected", "contradicting", "erased")
+
+
+def warn_about_classes(unpredicted: Iterable[str]) -> None:
+    """Warn about labels that are not among the classes that models have predicted."""
+    if shown := ", ".join(map(repr, list(dict.fromkeys(unpredicted))[:_MAX_SHOWN])):
+        warn(
+            Text(
+                "no model has predicted {} recently, so these labels count as errors; if they are"
+                " other names for the model's classes, use the model's names and submit them with"
+                " {--correct}",
+                shown,
+            )
+        )
 
 
 def _warn_about_ids(what: str, ids: Sequence[str]) -> None:

@@ -19,6 +19,7 @@ from sluice_ledger.records import KpiEvent, Label, canonical_text
 from sluice_ledger.validation import validate_records
 
 from sluice.errors import InvalidInputError
+from sluice.services.labels.file_submission import warn_about_classes
 from sluice.services.messages.notices import warn
 from sluice.services.tables.frames import simplify_column
 
@@ -210,12 +211,7 @@ class _Totals(Generic[Record]):
     def finish(self, what: str, conflict_advice: str) -> Submission:
         """Return the counts, or raise if any record was rejected."""
         results = self.results
-        if strange := list(dict.fromkeys(text for one in results for text in one.unpredicted)):
-            warn(
-                f"no model has predicted {', '.join(map(repr, strange[:_MAX_SHOWN]))} recently, so"
-                " these labels count as errors; if they are other names for the model's classes,"
-                " submit the model's names with `correct=True`"
-            )
+        warn_about_classes(text for one in results for text in one.unpredicted)
         if days := max((one.retention_days for one in results), default=0):
             warn(explain_expiry(what, days))
         conflicts = [

@@ -7,6 +7,7 @@ Source: cyclonedx.org/docs/1.6/json
 
 import re
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 from uuid import NAMESPACE_URL, uuid5
@@ -14,7 +15,8 @@ from uuid import NAMESPACE_URL, uuid5
 from sluice_package.package import ModelPackage
 
 from sluice.services.approvals.attestations import open_stored
-from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
 
 Plain = dict[str, Any]
 
@@ -27,9 +29,9 @@ _DATASETS: Final = {
 """Each digest in the lineage, with the key of its row count and a description."""
 
 
-def describe_model(model: str, registry: Registry) -> Plain:
+def describe_model(model: str, target: Target, workspace: Path, registry: str = "") -> Plain:
     """Return the bill of materials of a registered version or a package folder."""
-    with open_stored(model, registry) as stored:
+    with open_registry(target, workspace, registry) as opened, open_stored(model, opened) as stored:
         return build_bom(stored.package)
 
 

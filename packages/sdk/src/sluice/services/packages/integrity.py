@@ -58,12 +58,17 @@ def _verify_version(model: str, registry: "Registry") -> tuple[Verification, str
         return Verification(digest=version.digest, difference=difference), error.hint
 
 
-def repair_package(model: str, registry: "Registry", folders: Sequence[Path]) -> "Repair":
-    """Repair a version with files from the packages in or below these folders."""
+def repair_package(
+    model: str, target: Target, workspace: Path, registry: str, folders: Sequence[Path]
+) -> "Repair":
+    """Repair a version with files from the packages in or below these folders and the workspace."""
     from sluice_components.register.repair import repair_version  # noqa: PLC0415 - slow to import
     from sluice_components.registry_address import refuse_catalog  # noqa: PLC0415 - slow to import
 
-    refuse_catalog(registry.uri)
-    version = registry.find_version(model)
-    copies = [file.parent for folder in folders for file in sorted(folder.rglob(MANIFEST))]
-    return repair_version(version, registry.uri, copies)
+    from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow to import
+
+    with open_registry(target, workspace, registry) as opened:
+        refuse_catalog(opened.uri)
+        version, places = opened.find_version(model), (*folders, workspace)
+        copies = [file.parent for folder in places for file in sorted(folder.rglob(MANIFEST))]
+        return repair_version(version, opened.uri, copies)

@@ -3,6 +3,7 @@
 import math
 from contextlib import suppress
 from datetime import timedelta
+from typing import Any
 
 from sluice_base.text import Text
 from sluice_core.api.gate import Labels
@@ -18,6 +19,18 @@ from sluice.services.messages.notices import warn
 from sluice.services.messages.text import format_count
 
 _DAY = timedelta(days=1)
+
+
+def parse_policy_options(
+    label_maturity: object = None,
+    label_default: object = None,
+    *,
+    labels: bool = True,
+    batch: bool = False,
+) -> dict[str, Any]:
+    """Return the arguments of the functions that draft a policy, for a front end's options."""
+    arrival = parse_label_options(label_maturity, label_default, has_labels=labels)
+    return {"has_labels": labels, "labels": arrival, "is_batch": batch}
 
 
 def parse_label_options(maturity: object, default: object, *, has_labels: bool) -> Labels | None:

@@ -1,6 +1,7 @@
 """Explains the steps and gates of a ModelDeployment before it is applied."""
 
 from collections.abc import Callable, Iterator
+from datetime import timedelta
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -9,7 +10,6 @@ from typing import Any
 from sluice_base.text import Text
 from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import OnHarm
-from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.scalars import format_duration
@@ -35,7 +35,9 @@ from sluice_operator.simulation.labels_needed import SEGMENTS
 from sluice_operator.simulation.requests_needed import needs_burst_proof, simulate_requests
 
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
+from sluice.services.installation.manifest import Manifest, read_manifest
+from sluice.services.installation.target import Target, format_hint
+from sluice.services.messages.durations import parse_label_delay
 from sluice.services.messages.notices import warn_about_cluster
 from sluice.services.policy.plan_forecast import (
     LabelForecast,
@@ -55,31 +57,24 @@ from sluice.services.rollouts.routes import format_route
 from sluice.services.rollouts.status import open_rollouts
 
 Plan = dict[str, Any]
-_ASSUMED_TRAFFIC = LabelTraffic()
-
-
-def plan_file(
-    file: Path,
-    target: Target,
-    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
-    workspace: Path = DEFAULT_WORKSPACE,
-) -> list[Plan]:
-    """Return the plan of each ModelDeployment in a file."""
-    return build_plans(load_documents(file), str(file), target, traffic, workspace)
 
 
 def build_plans(
-    found: Documents,
-    source: str,
+    manifest: Manifest,
     target: Target,
-    traffic: LabelTraffic = _ASSUMED_TRAFFIC,
-    workspace: Path = DEFAULT_WORKSPACE,
+    workspace: Path,
+    *,
+    rate: float | None,
+    label_coverage: float,
+    label_delay: str | timedelta,
 ) -> list[Plan]:
     """Return the plan of each ModelDeployment, using the given templates and the applied ones.
 
     Raises:
-        SpecError: There is no ModelDeployment, or a template is missing.
+        SpecError: An option is invalid, there is no ModelDeployment, or a template is missing.
     """
+    traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=parse_label_delay(label_delay))
+    found, source = read_manifest(manifest)
     installation = choose_installation(target)
     place = installation.open_objects()
     if not found.deployments:

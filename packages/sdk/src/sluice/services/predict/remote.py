@@ -79,8 +79,8 @@ class RemoteBatch:
     def unschedule(self) -> bool:
         """Remove the schedule of the batch, and return whether it had one."""
         with self._open_options(kubeflow=True) as options:
-            name = name_pipeline(self._build_job(options.load_cluster()))
-            return any(delete_schedules(options, name))
+            cluster = options.load_cluster()
+            return any(delete_schedules(cluster.settings, name_pipeline(self._build_job(cluster))))
 
     def write_pipeline(self, file: Path) -> str:
         """Write the batch as a Kubeflow pipeline, and return the name of the pipeline."""

@@ -196,7 +196,7 @@ def open_queue(target: Target, url: str | None, deployment: str = "") -> Generat
     """
     with open_named_ledger(target, url, "review") as ledger:
         if deployment and not url:
-            warn_if_not_deployed(target, deployment)
+            _warn_if_not_deployed(target, deployment)
         yield ReviewQueue(ledger, target)
 
 
@@ -224,7 +224,7 @@ def format_inputs(row: ReviewRow) -> dict[str, str]:
     }
 
 
-def warn_if_not_deployed(target: Target, name: str) -> None:
+def _warn_if_not_deployed(target: Target, name: str) -> None:
     """Warn if the namespace has no such deployment. Its rows in the ledger may outlive it."""
     if not target.traits.has_namespaces:
         return

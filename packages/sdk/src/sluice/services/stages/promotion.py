@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import yaml
-from sluice_base.text import Text
+from sluice_base.text import Phrase, Text
 from sluice_components.predict.model import choose_stable
 from sluice_components.register.audit import build_registration_event
 from sluice_components.register.signatures import copy_signatures
@@ -80,8 +80,11 @@ class PromotionRequest:
     digest: str = ""
 
     def __post_init__(self) -> None:
-        missing = "specify --to-context, --to-namespace, --to-kubeconfig, --to-home or --to-file"
-        check_usage({missing: not (self.destination or self.to_file)})
+        options = Phrase(
+            cli="--to-context, --to-namespace, --to-kubeconfig, --to-home or --to-file",
+            python="`to` or `to_file`",
+        )
+        check_usage({Text("specify {}", options): not (self.destination or self.to_file)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

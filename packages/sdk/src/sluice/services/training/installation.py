@@ -1,7 +1,6 @@
 """`sluice train -n`: uploads the local sources, and trains with the installation's settings."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -49,13 +48,6 @@ def train_in_installation(options: PipelineOptions, mode: RemoteMode) -> Plain:
     """Train in the installation that the options name, and return a JSON-compatible result."""
     with connect(options.target) as installation:
         return ClusterTraining(installation=installation, mode=mode).run(options)
-
-
-@contextmanager
-def resolve_options(options: PipelineOptions, *, kubeflow: bool) -> Iterator[PipelineOptions]:
-    """Yield the options, completed from the installation if they name one."""
-    with choose_installation(options.target).open_services() as services:
-        yield add_installed_settings(options, services, kubeflow=kubeflow) if services else options
 
 
 def upload_project(options: PipelineOptions) -> list[str]:

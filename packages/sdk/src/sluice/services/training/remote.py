@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-import yaml
 from sluice_components.cluster import connect
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import find_files, join_address, upload_file
@@ -22,7 +21,7 @@ from sluice_pipelines.kubeflow.client import Kubeflow, Schedule
 from sluice_pipelines.kubeflow.cron import ZONE, find_next_time, to_kubeflow_cron
 from sluice_pipelines.kubeflow.run_status import RunStatus
 from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
-from sluice_pipelines.manifest import compile_pipeline, manifest_objects
+from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.run import PodRun, require_remote_sources, run_pods
 from sluice_pipelines.settings import (
     FILE,
@@ -153,7 +152,7 @@ def train_in_kubeflow(options: PipelineOptions, *, wait: bool, key: str = "") ->
     parameters = {name: value for name, value in given.items() if value}
     return start_run(
         cluster.settings,
-        _pipeline_name(project),
+        name_pipeline(project),
         text,
         parameters,
         wait=wait,
@@ -211,25 +210,6 @@ def upload_sources(options: PipelineOptions) -> list[str]:
     return copied
 
 
-def compile_for_cluster(options: PipelineOptions, *, objects: bool) -> str:
-    """Compile a project's pipeline to IR YAML, or to objects for Kubeflow's Kubernetes mode."""
-    project, cluster = options.load_project(), options.load_cluster()
-    if not cluster.settings.base and any(one.is_local for one in project.sources):
-        inform("the project has local sources, so every run must set the parameter `base`")
-    if objects:
-        return str(yaml.safe_dump_all(manifest_objects(project, cluster), sort_keys=False))
-    return compile_pipeline(project, cluster)
-
-
-def replace_schedule(options: PipelineOptions, cron: str) -> Plain:
-    """Schedule recurring training, replacing the previous schedule."""
-    times = parse_times(cron)
-    project, cluster = options.load_project(), options.load_cluster()
-    require_remote_sources(project, cluster.settings.base)
-    text = compile_pipeline(project, cluster)
-    return schedule_runs(cluster.settings, _pipeline_name(project), text, times)
-
-
 def parse_times(cron: str) -> str:
     """Convert a cron expression to Kubeflow's format.
 
@@ -254,15 +234,6 @@ def schedule_runs(settings: ClusterSettings, name: str, text: str, times: str) -
     return _schedule_to_dict(made) | {"version": uploaded.name}
 
 
-def find_schedules(options: PipelineOptions, name: str = "") -> list[Plain]:
-    """Return the schedules of the project, or of the batch called `name`."""
-    kubeflow = _connect(options.load_cluster().settings)
-    return [
-        _schedule_to_dict(one)
-        for one in kubeflow.schedules(name or _pipeline_name(options.load_project()))
-    ]
-
-
 def _schedule_to_dict(schedule: Schedule) -> Plain:
     """Return a schedule with its time zone and, if known, its next run time."""
     following = None
@@ -274,11 +245,15 @@ def _schedule_to_dict(schedule: Schedule) -> Plain:
     }
 
 
-def delete_schedules(options: PipelineOptions, name: str = "") -> tuple[int, int]:
+def find_schedules(settings: ClusterSettings, name: str) -> list[Plain]:
+    """Return the schedules of a pipeline."""
+    return [_schedule_to_dict(one) for one in _connect(settings).schedules(name)]
+
+
+def delete_schedules(settings: ClusterSettings, name: str) -> tuple[int, int]:
     """Delete the schedules, and return how many were deleted and how many only disabled."""
-    kubeflow = _connect(options.load_cluster().settings)
-    found = kubeflow.schedules(name or _pipeline_name(options.load_project()))
-    gone = [kubeflow.unschedule(one.id) for one in found]
+    kubeflow = _connect(settings)
+    gone = [kubeflow.unschedule(one.id) for one in kubeflow.schedules(name)]
     return gone.count(True), gone.count(False)
 
 
@@ -286,7 +261,8 @@ def _connect(settings: ClusterSettings) -> Kubeflow:
     return Kubeflow(settings.host, namespace=settings.namespace, pages=settings.pages)
 
 
-def _pipeline_name(project: Project) -> str:
+def name_pipeline(project: Project) -> str:
+    """Return the name of a project's training pipeline in Kubeflow."""
     return f"train-{project.name}"
 
 

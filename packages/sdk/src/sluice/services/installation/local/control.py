@@ -23,6 +23,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
 
+from sluice.errors import InvalidInputError
 from sluice.services import defaults
 from sluice.services.installation.home import Endpoint, find_endpoint, parse_endpoint
 from sluice.services.messages.notices import inform, warn
@@ -99,6 +100,22 @@ def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> En
             code="AlreadyRunning",
         )
     return endpoint
+
+
+def parse_host(host: str) -> str:
+    """Return the IP address to listen on.
+
+    Raises:
+        InvalidInputError: It is neither an IP address nor `localhost`.
+    """
+    try:
+        return str(ip_address(LOOPBACK if host == "localhost" else host))
+    except ValueError:
+        raise InvalidInputError(
+            f"{host!r} is not an IP address",
+            hint="use an address of this machine, or 0.0.0.0 for all interfaces",
+            code="InvalidValue",
+        ) from None
 
 
 def choose_address(
