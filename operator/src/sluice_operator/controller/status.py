@@ -48,7 +48,7 @@ from sluice_operator.rollout.gates import (
     describe_live_check,
     find_enforced_gates,
     format_findings,
-    name_baseline,
+    with_baseline,
 )
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
@@ -504,7 +504,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
     if state is None:
         return shown | {"verdict": Verdict.INCONCLUSIVE.value, "samples": 0}
     shown |= {
-        "message": format_message(name_baseline(gate.name, format_findings(state))),
+        "message": format_message(format_findings(with_baseline(gate.name, state))),
         "fromBacktest": state.rests_on_backtest or None,
         "backtestCheck": describe_live_check(state) or None,
     }

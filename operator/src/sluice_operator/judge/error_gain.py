@@ -159,7 +159,7 @@ def format_errors(test: GateHypotheses, evidence: Evidence, effect: Effect) -> s
     digits = "+.4g" if test.in_target_unit else "+.2%"
     change = format_effect(effect, lambda value: format(value, digits))
     means = (
-        f"candidate {candidate / count:.4g} vs stable {stable / count:.4g} on"
+        f"candidate {candidate / count:.4g} vs {test.baseline} {stable / count:.4g} on"
         f" {format_count(int(count), 'label')}"
     )
     return Message(

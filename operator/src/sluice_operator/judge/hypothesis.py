@@ -2,7 +2,7 @@
 
 import operator
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 from typing import Annotated, ClassVar
 
@@ -71,7 +71,7 @@ _MARGINS_OF: dict[tuple[str, str], _Margin] = {
 class GateHypotheses:
     """Two one-sided hypotheses about the candidate, each with its own error rate.
 
-    Changing any field defines a different test, for which the old evidence is invalid.
+    Changing any stored field defines a different test, for which the old evidence is invalid.
 
     Raises:
         SpecError: A field is out of range. The message names it.
@@ -118,6 +118,8 @@ class GateHypotheses:
     assumes_random_labels: Annotated[bool, Field(exclude_if=operator.not_)] = False
     source: str = ""
     """Counter selectors or label settings, which identify the test but are not shown."""
+    baseline: Annotated[str, Field(exclude=True)] = field(default="stable", repr=False)
+    """The name in messages of the model that a Paired test compares with. It is not stored."""
 
     def __post_init__(self) -> None:
         """Reject values from which no test can be built."""

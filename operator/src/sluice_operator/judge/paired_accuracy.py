@@ -83,7 +83,7 @@ class PairedAccuracyTest(MixtureTest):
         """See `SequentialTest`."""
         what = describe_metric(test.metric)
         pairs = evidence.pairs
-        alone = f"{pairs.worse:,} only by the candidate vs {pairs.better:,} only by stable"
+        alone = f"{pairs.worse:,} only by the candidate vs {pairs.better:,} only by {test.baseline}"
         effect = self.effect(test, evidence)
         gain = format_effect(effect, "{:+.2%}".format)
         found = f"{alone} on {format_count(pairs.total, 'label')}, accuracy gain {gain}"

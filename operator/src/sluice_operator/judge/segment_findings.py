@@ -142,7 +142,8 @@ def format_figures(test: GateHypotheses, segment: SegmentFinding) -> str:
         "unknown" if one is None else f"{one:{digits}}"
         for one in (segment.candidate, segment.stable)
     )
-    return f"{what} {candidate} vs stable's {stable} on {format_count(segment.labels, 'label')}"
+    labels = format_count(segment.labels, "label")
+    return f"{what} {candidate} vs {test.baseline}'s {stable} on {labels}"
 
 
 def format_limit(test: GateHypotheses, limit: float) -> str:

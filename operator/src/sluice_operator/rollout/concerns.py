@@ -19,7 +19,7 @@ from sluice_operator.rollout.gates import (
     find_blocking,
     find_enforced_gates,
     find_objectives,
-    name_baseline,
+    with_baseline,
 )
 from sluice_operator.rollout.status import GateState, Status
 
@@ -184,7 +184,7 @@ def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Mess
     """Describe each concern with the figures of both models."""
     text = "; ".join(
         f"gate {name} {FINDINGS[concern]}"
-        f" ({name_baseline(name, _format_figures(states[name], concern))})"
+        f" ({_format_figures(with_baseline(name, states[name]), concern)})"
         for name, concern in concerns.items()
     )
     return Message("Concerns", text, gates=tuple(concerns), concerns=tuple(concerns.values()))
@@ -203,6 +203,6 @@ def _format_figures(state: GateState, concern: Concern) -> str:
         )
     if paired and concern is Concern.OUTLIERS:
         stable, candidate = paired.tally.outliers
-        counts = f"{candidate:,} of the candidate and {stable:,} of stable"
+        counts = f"{candidate:,} of the candidate and {stable:,} of {state.test.baseline}"
         return f"{counts}; with those limited, {figures}"
     return figures

@@ -1,6 +1,7 @@
 """Derive the tests of a spec's gates, and report their findings."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from datetime import timedelta
 from functools import lru_cache
 from itertools import groupby
@@ -319,15 +320,20 @@ def format_findings(state: GateState) -> str:
     return Message("FindingsWithShares", text, observed=observed, expected=expected, detail=said)
 
 
-def name_baseline(gate: str, text: str) -> str:
-    """Return a gate's findings with the anchor instead of stable, if it compares with that."""
-    return text.replace("stable", "the anchor") if gate.endswith(VS_ANCHOR) else text
+def get_baseline(gate: str) -> str:
+    """Return the name in messages of the model that a gate compares the candidate with."""
+    return "the anchor" if gate.endswith(VS_ANCHOR) else "stable"
+
+
+def with_baseline(gate: str, state: GateState) -> GateState:
+    """Return a copy of a gate's state whose messages name its baseline. Use it only for display."""
+    return replace(state, test=replace(state.test, baseline=get_baseline(gate)))
 
 
 def format_verdict(name: str, state: GateState) -> Message:
     """Describe a gate that has proven harm or safety."""
-    findings = format_findings(state)
-    text = f"Gate {name}: {name_baseline(name, findings)}"
+    findings = format_findings(with_baseline(name, state))
+    text = f"Gate {name}: {findings}"
     if state.deciding.evidence.verdict is Verdict.HARM:
         return Message("GateHarm", text, gate=name, detail=findings)
     return Message("GateSafe", text, gate=name, detail=findings)

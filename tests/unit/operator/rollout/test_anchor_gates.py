@@ -3,11 +3,17 @@
 from dataclasses import replace
 
 import numpy as np
+from pydantic import TypeAdapter
+from sluice.services.rollouts.gate_line import describe_gate
+from sluice.services.rollouts.hypotheses import describe_harm
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import ActionVerb, Window
+from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.judge.update import problem_of
 from sluice_operator.rollout.batches import describe_missing_requests
 from sluice_operator.rollout.decide import decide
+from sluice_operator.rollout.gates import with_baseline
+from sluice_operator.rollout.status import GateState
 from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import ACCURACY, HOUR, MANY_CLASSES, build_pairs, delay, shadow_policy
 from support.rollout.specs import spec
@@ -52,6 +58,37 @@ def test_a_loss_to_the_anchor_pauses_until_an_acceptance_moves_the_anchor():
     assert (rollout.status.phase, rollout.status.anchor) == ("Healthy", None)
     for one in rollout.passes:
         assert decide(Spec.model_validate(one.spec.to_dict()), one.before, one.seen) == one.decision
+
+
+def test_a_message_about_the_anchor_keeps_names_that_contain_stable():
+    rollout, _ = with_anchor()
+    rollout.spec = build_spec({"name": "stable-recall", "metric": "ClassRecall", "margin": "0.02"})
+    pairs = [losing(points) for points in (0, 20)]
+    names = [
+        [np.where(one == "1", "stable", "unstable") for one in (rows.predictions, rows.labels)]
+        for rows in pairs
+    ]
+    status = release(rollout, *(build_pairs(*one) for one in names))
+    gate = rollout.passes[-1].spec.gate("stable-recall-vs-anchor")
+    for text in (status.message, gate_to_dict(gate, status.gates[gate.name])["message"]):
+        assert "stable', which is nearest to harm: candidate 75.0% vs the anchor 95.0%" in text
+    harm = describe_harm(gate.model_copy(update={"positive": "stable"}))
+    assert "the anchor's recall" in harm
+    assert "the class 'stable'" in harm
+
+
+def test_a_gate_line_about_the_anchor_keeps_a_segment_that_contains_stable():
+    segment = {"column": "stable_id", "value": "unstable", "verdict": "Harm"}
+    gate = {"name": "quality-vs-anchor", "metric": "Accuracy", "verdict": "Harm"}
+    line = describe_gate(gate | {"segments": [segment | {"candidate": 0.8, "stable": 0.9}]})
+    assert line.text.endswith("for stable_id=unstable: 80.0% vs 90.0% for the anchor")
+
+
+def test_the_name_of_the_baseline_is_not_stored():
+    rollout, _ = with_anchor()
+    state = release(rollout, losing(0), losing(4)).gates["quality-vs-anchor"]
+    dump = TypeAdapter(GateState).dump_json
+    assert dump(with_baseline("quality-vs-anchor", state)) == dump(state)
 
 
 def test_only_a_gain_over_the_anchor_moves_it():

@@ -24,8 +24,8 @@ _DECLARE = (
 )
 _FIXED_TEXTS = {
     LabelProblem.UNEVEN_DELAYS: (
-        "how soon a positive is reported depends on whether stable flagged it; set labels.maturity"
-        " on the gate to the longest delay"
+        "how soon a positive is reported depends on whether {baseline} flagged it; set"
+        " labels.maturity on the gate to the longest delay"
     ),
     LabelProblem.SILENT_FEED: (
         "almost no labels arrived for some periods, so labels.default does not apply to their"
@@ -64,7 +64,7 @@ def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
         text = measure.describe(test, sample)
     else:
         what = "usable labels" if usable.total[table.RECEIVED] else "labelled predictions"
-        values = measure.describe_values(sample) if sample.values[0] else ""
+        values = measure.describe_values(test, sample) if sample.values[0] else ""
         text = "; ".join(filter(None, (f"{describe_metric(test.kind)}: no {what} yet", values)))
         if evidence.verdict is not Verdict.INCONCLUSIVE and measure.needs_labels:
             received = format_count(round(usable.total[table.RECEIVED]), "label")
@@ -75,7 +75,8 @@ def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
 def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
     """Return why an undecided gate cannot use all of its labels, with the remedy, or ""."""
     if evidence.unpaired and not evidence.review.basis:
-        return Message(evidence.unpaired.value, UNPAIRED_TEXTS[evidence.unpaired])
+        text = UNPAIRED_TEXTS[evidence.unpaired].format(baseline=test.baseline)
+        return Message(evidence.unpaired.value, text)
     paired = evidence.paired
     is_open = evidence.verdict is Verdict.INCONCLUSIVE and not evidence.review.basis
     if not (paired and paired.problem and is_open) or describe_mismatch(test, evidence):
@@ -98,7 +99,7 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
             remedy = "check that all outcomes are submitted" if test.maturity else _DECLARE
             text = f"all or nearly all of the {labels} have the same outcome; {remedy}"
         case LabelProblem.UNEVEN_DELAYS | LabelProblem.SILENT_FEED:
-            text = _FIXED_TEXTS[paired.problem]
+            text = _FIXED_TEXTS[paired.problem].format(baseline=test.baseline)
         case LabelProblem.SELECTIVE:
             text = _describe_selection(usable)
     return Message(paired.problem.value, text)

@@ -193,7 +193,10 @@ class Ranking(Measure):
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         _, stable, candidate, *_ = self.list_figures(test, sample)[0]
         positives = format_count(round(sample.losses[0]), "positive")
-        return f"ROC AUC: candidate about {candidate:.3f} vs stable {stable:.3f} on {positives}"
+        return (
+            f"ROC AUC: candidate about {candidate:.3f} vs {test.baseline} {stable:.3f} on"
+            f" {positives}"
+        )
 
 
 def _compute_negative_share(sample: Sample) -> float:

@@ -190,11 +190,11 @@ class Measure(ABC):
         count, stable, candidate = sample.losses[:3]
         change = format_effect(self.find_effect(test, sample), "{:+.2%}".format)
         return (
-            f"{describe_metric(test.kind)}: candidate {candidate / count:.4g} vs stable"
+            f"{describe_metric(test.kind)}: candidate {candidate / count:.4g} vs {test.baseline}"
             f" {stable / count:.4g} on {format_count(round(count), 'label')}, change {change}"
         )
 
-    def describe_values(self, sample: Sample) -> str:
+    def describe_values(self, test: GateHypotheses, sample: Sample) -> str:
         """Give the figures that need no labels, if there are any."""
         return ""
 

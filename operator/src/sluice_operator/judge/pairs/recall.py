@@ -127,19 +127,19 @@ class Detection(Accuracy):
     @override
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         recall, precision, _ = self.list_figures(test, sample)
-        cut = ", with stable's threshold moved to match" if sample.matches_flags else ""
+        cut = f", with {test.baseline}'s threshold moved to match" if sample.matches_flags else ""
         return (
-            f"recall: candidate {recall.candidate:.1%} vs stable {recall.stable:.1%} on"
+            f"recall: candidate {recall.candidate:.1%} vs {test.baseline} {recall.stable:.1%} on"
             f" {format_count(round(sample.losses[0]), 'positive')}, ratio"
             f" {format_ratio(self.find_effect(test, sample))}; precision about"
             f" {precision.candidate:.1%} vs {precision.stable:.1%};"
-            f" {self.describe_values(sample)}{cut}"
+            f" {self.describe_values(test, sample)}{cut}"
         )
 
     @override
-    def describe_values(self, sample: Sample) -> str:
+    def describe_values(self, test: GateHypotheses, sample: Sample) -> str:
         stable, candidate = _count_hits(sample.values) / sample.values[0]
-        return f"the candidate flags {candidate:.2%} of the rows and stable {stable:.2%}"
+        return f"the candidate flags {candidate:.2%} of the rows and {test.baseline} {stable:.2%}"
 
 
 def _count_hits(moments: FloatArray) -> FloatArray:
@@ -221,7 +221,8 @@ class ClassRecall(Accuracy):
         stable, candidate = _count_hits(moments) / moments[0]
         return (
             f"recall of class {to_one_line(name)!r}, which is nearest to harm: candidate"
-            f" {candidate:.1%} vs stable {stable:.1%} on {format_count(round(moments[0]), 'label')}"
+            f" {candidate:.1%} vs {test.baseline} {stable:.1%} on"
+            f" {format_count(round(moments[0]), 'label')}"
         )
 
 

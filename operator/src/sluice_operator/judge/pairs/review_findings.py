@@ -81,8 +81,8 @@ def summarize_review(test: GateHypotheses, evidence: Evidence) -> Message:
     elif test.kind == ACCURACY:
         gain = format_effect(estimate_review_effect(test, evidence), "{:+.2%}".format)
         text = (
-            f"{what}: {pairs.worse:,} only by the candidate vs {pairs.better:,} only by stable on"
-            f" {rows}, accuracy gain {gain} on all traffic"
+            f"{what}: {pairs.worse:,} only by the candidate vs {pairs.better:,} only by"
+            f" {test.baseline} on {rows}, accuracy gain {gain} on all traffic"
         )
         text += "" if sample.rows is ReviewRows.RANDOM else f"; the models differ on {source}"
     elif not known.losses[0]:
@@ -92,9 +92,10 @@ def summarize_review(test: GateHypotheses, evidence: Evidence) -> Message:
     elif test.kind == DETECTION:
         stable, candidate = known.losses[0] - known.losses[1:3]
         text = (
-            f"recall: the candidate finds {candidate:,.0f} positives and stable {stable:,.0f} among"
-            f" {rows}, ratio {format_ratio(estimate_review_effect(test, evidence))};"
-            f" {sample.measure.describe_values(known)}"
+            f"recall: the candidate finds {candidate:,.0f} positives and {test.baseline}"
+            f" {stable:,.0f} among {rows}, ratio"
+            f" {format_ratio(estimate_review_effect(test, evidence))};"
+            f" {sample.measure.describe_values(test, known)}"
         )
     else:
         change = (known.losses[2] - known.losses[1]) / known.losses[0]

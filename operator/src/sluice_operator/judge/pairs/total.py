@@ -75,16 +75,19 @@ class PredictedTotal(Measure):
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         count, stable, candidate = sample.losses[:3]
         return (
-            f"predicted total: {self.describe_values(sample)}; bias per row"
+            f"predicted total: {self.describe_values(test, sample)}; bias per row"
             f" {candidate / count:+.4g} vs {stable / count:+.4g} on"
             f" {format_count(round(count), 'label')}"
         )
 
     @override
-    def describe_values(self, sample: Sample) -> str:
+    def describe_values(self, test: GateHypotheses, sample: Sample) -> str:
         stable, candidate = _compute_means(sample)
         change = f" ({candidate / stable - 1:+.1%})" if stable else ""
-        return f"the candidate predicts {candidate:.4g} per row and stable {stable:.4g}{change}"
+        return (
+            f"the candidate predicts {candidate:.4g} per row and {test.baseline}"
+            f" {stable:.4g}{change}"
+        )
 
 
 def _compute_means(sample: Sample) -> tuple[float, float]:

@@ -12,8 +12,8 @@ from sluice_operator.judge.pairs.table import RECEIVED
 
 UNPAIRED_TEXTS = {
     Unpaired.DIFFERENT_IDS: (
-        "labels arrive, but stable and the shadow have recorded different request IDs; send the"
-        " header x-request-id with each request, or if you already do, check that both model"
+        "labels arrive, but {baseline} and the shadow have recorded different request IDs; send"
+        " the header x-request-id with each request, or if you already do, check that both model"
         " servers reach the ledger"
     ),
     Unpaired.UNMATCHED: (

@@ -12,7 +12,7 @@ from sluice_operator.judge.formatting import format_percent
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.measures import MEASURES
 from sluice_operator.judge.pairs.review_findings import ROW_NOUNS
-from sluice_operator.rollout.gates import name_baseline
+from sluice_operator.rollout.gates import get_baseline
 
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNINGS
@@ -46,8 +46,6 @@ def describe_gate(
 ) -> GateLine:
     """Describe an item of `status.gates`. Omit `status` for an earlier attempt."""
     line = _add_review(_describe_state(gate, status or {}, now), gate)
-    if not gate.get("error"):
-        line = replace(line, text=name_baseline(line.name, line.text))
     return replace(line, text=f"{line.text} (backtest)") if gate.get("fromBacktest") else line
 
 
@@ -97,8 +95,14 @@ def _describe_state(gate: Fields, status: Fields, now: datetime | None) -> GateL
         return GateLine(name, "Safe", "good", _join("; ", text, WARNINGS.get(code, "")))
     unit, samples = _find_unit(gate), gate.get("samples")
     text = f"no verdict after {format_count(samples, unit)}" if samples else f"no {unit}s"
-    text = OBSTACLES[code][0] if code in OBSTACLES else _join("; ", text, WARNINGS.get(code, ""))
+    text = _join("; ", text, WARNINGS.get(code, ""))
+    text = _describe_obstacle(gate, code)[0] if code in OBSTACLES else text
     return GateLine(name, "Inconclusive", "plain", text)
+
+
+def _describe_obstacle(gate: Fields, code: str) -> tuple[str, str]:
+    reason, remedy = OBSTACLES[code]
+    return reason.format(baseline=get_baseline(gate["name"])), remedy
 
 
 def describe_timeout(status: Fields, now: datetime) -> str:
@@ -126,7 +130,7 @@ def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
         return GateLine(gate["name"], "Waiting", tone, check)
     for code in (wait.get("code"), gate.get("warningCode")):
         if code in OBSTACLES and not (is_early and code in _EARLY_WARNINGS):
-            text, remedy = OBSTACLES[code]
+            text, remedy = _describe_obstacle(gate, code)
             return GateLine(gate["name"], "Waiting", "warn" if remedy else "active", text, remedy)
     count, estimate = wait["samples"], _estimate_time(wait, spent)
     if not count:
@@ -198,7 +202,7 @@ def _describe_harm(gate: Fields) -> str:
         return f"{harm} {WARNINGS[code]}" if is_diluted else _join(": ", harm, _measure(gate))
     digits = ".1%" if gate.get("metric") in SHARE_METRICS else ".4g"
     values = [f"{worst[who]:{digits}}" for who in ("candidate", "stable") if who in worst]
-    figures = f"{' vs '.join(values)} for stable" if values[1:] else ""
+    figures = f"{' vs '.join(values)} for {get_baseline(gate['name'])}" if values[1:] else ""
     return _join(": ", f"{harm}, most clearly for {worst['column']}={worst['value']}", figures)
 
 
@@ -207,22 +211,23 @@ def _measure(gate: Fields) -> str:
     metric, estimate, scale = gate.get("metric", ""), gate.get("estimate"), gate.get("scale")
     if metric not in METRICS:
         return ""
-    known = METRICS[metric]
+    known, baseline = METRICS[metric], get_baseline(gate["name"])
     if "candidateRate" in gate:
-        stable = f"{format_percent(gate['stableRate'])} for stable" if "stableRate" in gate else ""
+        rate = gate.get("stableRate")
+        stable = "" if rate is None else f"{format_percent(rate)} for {baseline}"
         return _join(" vs ", f"{format_percent(gate['candidateRate'])} {known.axis}", stable)
     if estimate is None:
         return ""
     own = {
-        (Metric.ACCURACY, "Difference"): f"accuracy {100 * estimate:+.1f} points vs stable",
+        (Metric.ACCURACY, "Difference"): f"accuracy {100 * estimate:+.1f} points vs {baseline}",
         (Metric.PREDICTION_SHIFT, "Value"): f"{format_percent(estimate)} of predictions differ",
     }
     if (metric, scale) in own or known.family in {Family.DISTRIBUTION, Family.EVENTS}:
         return own.get((metric, scale or ""), "")
     return {
-        "Ratio": f"{known.noun} {estimate - 1:+.0%} vs stable",
-        "Change": f"{known.noun} {estimate:+.1%} vs stable",
-        "Difference": f"{known.noun} {round(estimate, 4):+zg} vs stable",
+        "Ratio": f"{known.noun} {estimate - 1:+.0%} vs {baseline}",
+        "Change": f"{known.noun} {estimate:+.1%} vs {baseline}",
+        "Difference": f"{known.noun} {round(estimate, 4):+zg} vs {baseline}",
         "Value": f"{known.noun} {estimate:.3g}",
     }.get(scale or "", "")
 

@@ -5,7 +5,7 @@ from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_operator.judge.pairs.recall import HALF, MANY_TIMES, SLACK, compute_flag_limits
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
-from sluice_operator.rollout.gates import build_hypotheses, name_baseline
+from sluice_operator.rollout.gates import build_hypotheses, get_baseline
 
 _EXAMPLE_SHARES = (0.5, 0.1)
 
@@ -113,17 +113,18 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     points = "point" if percent.endswith(" 1") else "points"
     some, relation = ("some", "above") if side == "more" else ("every", "below")
     of_class = "" if gate.positive is None else f" of the class {gate.positive!r}"
-    classes = "some class" if side == "more" else "every class that stable regularly finds"
+    baseline = get_baseline(gate.name)
+    classes = "some class" if side == "more" else f"every class that {baseline} regularly finds"
     classes = classes if gate.positive is None else f"the class {gate.positive!r}"
     own: dict[tuple[Metric, Comparison | None], str] = {
-        (Metric.DETECTION, None): f"loses {percent}% of stable's recall{of_class}",
+        (Metric.DETECTION, None): f"loses {percent}% of {baseline}'s recall{of_class}",
         (Metric.CLASS_RECALL, None): (
-            f"loses {percent}% of stable's recall, plus {100 * SLACK:g} points, in {classes}"
+            f"loses {percent}% of {baseline}'s recall, plus {100 * SLACK:g} points, in {classes}"
         ),
-        (Metric.RANKING, None): f"loses {bound} of ROC AUC against stable on the same requests",
+        (Metric.RANKING, None): f"loses {bound} of ROC AUC against {baseline} on the same requests",
         (Metric.PREDICTED_TOTAL, None): f"moves the predicted total by {percent}%",
         (Metric.ACCURACY, Comparison.PAIRED): (
-            f"loses {percent} {points} of accuracy against stable on the same requests"
+            f"loses {percent} {points} of accuracy against {baseline} on the same requests"
         ),
         (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): f"has {bound} times stable's mean error",
         (Metric.MEAN_ABSOLUTE_ERROR, Comparison.ABSOLUTE): f"has a mean error of {bound}",
@@ -146,7 +147,7 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
         ),
     }
     if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
-        return name_baseline(gate.name, text)
+        return text
     noun, rows = METRICS[gate.metric].noun, of_class and f" on rows{of_class}"
     if gate.comparison is Comparison.PAIRED:
         return (

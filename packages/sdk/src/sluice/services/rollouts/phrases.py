@@ -94,7 +94,7 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     LabelProblem.ONE_OUTCOME: ("nearly all labels have the same outcome", _DECLARE),
     LabelProblem.SELECTIVE: ("whether a row gets a label depends on its prediction", _DECLARE),
     LabelProblem.UNEVEN_DELAYS: (
-        "the delay of a label depends on stable's prediction",
+        "the delay of a label depends on {baseline}'s prediction",
         "set labels.maturity on the gate to the longest delay",
     ),
     LabelProblem.SILENT_FEED: (
@@ -122,4 +122,7 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
         "submit labels for newer requests",
     ),
 }
-"""Why a gate cannot decide yet, and the remedy if waiting does not help."""
+"""Why a gate cannot decide yet, and the remedy if waiting does not help.
+
+A reason is a template, in which `baseline` names the model that the gate compares with.
+"""
