@@ -277,124 +277,125 @@ def test_the_documented_commands_reach_the_model_from_outside(stack, users, tmp_
     assert f"{ROUTE_HEADER}: {':' * HAS_SELDON}{MODEL}" in said
 
 
-def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, trainer) -> None:
-    uri = Shelf(trainer=trainer).lay("guarded")
-    limits = {"clients": [{"name": "batch", "requests": 1, "per": "1h"}]}
-    spec = {
-        "model": {"uri": uri, "requirements": ["sluice"]},
-        "strategy": {"type": "Immediate"},
-        "access": {"tokens": {}, "limits": limits},
-        "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
-    }
-    request, where = request_of(Plan(model="guarded", light=True)), ("-n", NAMESPACE)
-    record = {one["name"]: one["data"][0] for one in request["inputs"]}
+class TestFeatures:
+    """These need only the installation, so they can run without the other tests."""
 
-    def ask(token: str, name: str = "guarded") -> httpx.Response:
-        headers = {"authorization": f"Bearer {token}"}
-        return gateway.post(f"/v2/models/{name}/infer", json=request, headers=headers)
+    def test_the_gateway_requires_tokens_limits_clients_and_falls_back(self, stack, trainer):
+        uri = Shelf(trainer=trainer).lay("guarded")
+        limits = {"clients": [{"name": "batch", "requests": 1, "per": "1h"}]}
+        spec = {
+            "model": {"uri": uri, "requirements": ["sluice"]},
+            "strategy": {"type": "Immediate"},
+            "access": {"tokens": {}, "limits": limits},
+            "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
+        }
+        request, where = request_of(Plan(model="guarded", light=True)), ("-n", NAMESPACE)
+        record = {one["name"]: one["data"][0] for one in request["inputs"]}
 
-    def ask_in_json(token: str, path: str = "/v1/models/guarded:predict") -> httpx.Response:
-        headers = {"authorization": f"Bearer {token}", "x-request-id": f"json{path}"}
-        return gateway.post(path, json={"instances": [record] * 2}, headers=headers)
+        def ask(token: str, name: str = "guarded") -> httpx.Response:
+            headers = {"authorization": f"Bearer {token}"}
+            return gateway.post(f"/v2/models/{name}/infer", json=request, headers=headers)
 
-    with stack.timed("a guarded model"), connect_gateway(stack) as gateway:
-        stack.apply(NIGHTLY | {"metadata": {"name": "guarded"}, "spec": spec})
-        batch, shop = (
-            stack.sluice("token", "create", "guarded", client, *where).stdout.strip()
-            for client in ("batch", "shop")
-        )
-        stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", uri)["stable"]
-        eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=60, every=0.5)
-        stack.install("--set", "operator.settings.logLevel=DEBUG")  # its current values
-        assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}
-        assert [ask(token).status_code for token in (batch, batch, shop)] == [200, 429, 200]
-        expected = ask(shop).json()["outputs"][0]["data"] * 2
-        paths = gateway.get(
-            "/v2/models/guarded/openapi.json", headers={"authorization": f"Bearer {shop}"}
-        ).json()["paths"]
-        for path in paths:
-            answer = ask_in_json(shop, path).json()
-            assert (answer["predictions"], answer["revision"]) == (expected, stable["name"])
-            assert ask_in_json("wrong", path).status_code == 401
-        recorded = "SELECT count(*) FROM prediction WHERE request_id LIKE 'json/%'"
-        eventually(lambda: stack.query_ledger(recorded) == ["6"], within=60, every=1.0)
-        stack.sluice("token", "revoke", "guarded", "batch", *where)
-        with stack.timed("a revoked token ends"):
-            eventually(lambda: ask(batch).status_code == 401, within=50, every=0.2)
-        stack.kill("sluice-0" if HAS_SELDON else "-l sluice.dev/deployment=guarded")
-        eventually(lambda: ask(shop).headers.get("x-sluice-fallback") == "default", within=60)
-        assert len(ask_in_json(shop).json()["predictions"]) == 2
-        for query in (
-            'envoy_sluice_responses{deployment="guarded",code="401"}',
-            'envoy_sluice_responses{deployment="guarded",code="429"}',
-            'envoy_http_lua_sluice_fallbacks{deployment="guarded",answer="default"}',
-        ):
-            eventually(partial(is_scraped, query), every=1.0)
-        eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=120, every=0.5)
-        kubectl("delete", "modeldeployment", "guarded", *where)
+        def ask_in_json(token: str, path: str = "/v1/models/guarded:predict") -> httpx.Response:
+            headers = {"authorization": f"Bearer {token}", "x-request-id": f"json{path}"}
+            return gateway.post(path, json={"instances": [record] * 2}, headers=headers)
 
+        with stack.timed("a guarded model"), connect_gateway(stack) as gateway:
+            stack.apply(NIGHTLY | {"metadata": {"name": "guarded"}, "spec": spec})
+            batch, shop = (
+                stack.sluice("token", "create", "guarded", client, *where).stdout.strip()
+                for client in ("batch", "shop")
+            )
+            stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", uri)["stable"]
+            eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=60, every=0.5)
+            stack.install("--reuse-values")
+            assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}
+            assert [ask(token).status_code for token in (batch, batch, shop)] == [200, 429, 200]
+            expected = ask(shop).json()["outputs"][0]["data"] * 2
+            paths = gateway.get(
+                "/v2/models/guarded/openapi.json", headers={"authorization": f"Bearer {shop}"}
+            ).json()["paths"]
+            for path in paths:
+                answer = ask_in_json(shop, path).json()
+                assert (answer["predictions"], answer["revision"]) == (expected, stable["name"])
+                assert ask_in_json("wrong", path).status_code == 401
+            recorded = "SELECT count(*) FROM prediction WHERE request_id LIKE 'json/%'"
+            eventually(lambda: stack.query_ledger(recorded) == ["6"], within=60, every=1.0)
+            stack.sluice("token", "revoke", "guarded", "batch", *where)
+            with stack.timed("a revoked token ends"):
+                eventually(lambda: ask(batch).status_code == 401, within=50, every=0.2)
+            stack.kill("sluice-0" if HAS_SELDON else "-l sluice.dev/deployment=guarded")
+            eventually(lambda: ask(shop).headers.get("x-sluice-fallback") == "default", within=60)
+            assert len(ask_in_json(shop).json()["predictions"]) == 2
+            for query in (
+                'envoy_sluice_responses{deployment="guarded",code="401"}',
+                'envoy_sluice_responses{deployment="guarded",code="429"}',
+                'envoy_http_lua_sluice_fallbacks{deployment="guarded",answer="default"}',
+            ):
+                eventually(partial(is_scraped, query), every=1.0)
+            eventually(lambda: ask(shop).headers.get(ROUTE_HEADER), within=120, every=0.5)
+            kubectl("delete", "modeldeployment", "guarded", *where)
 
-def test_a_view_is_served_from_valkey_and_refilled_by_the_cronjob(stack, trainer) -> None:
-    def predict() -> list[int] | None:
-        rows = [{"customer": 1}, {"customer": 7}]
-        return gateway.post("/v2/models/loyalty/infer", json=rows).json().get("predictions")
+    def test_a_view_is_served_from_valkey_and_refilled_by_the_cronjob(self, stack, trainer):
+        def predict() -> list[int] | None:
+            rows = [{"customer": 1}, {"customer": 7}]
+            return gateway.post("/v2/models/loyalty/infer", json=rows).json().get("predictions")
 
-    with stack.timed("a model with a view"), connect_gateway(stack) as gateway:
-        deploy_loyalty(trainer)
-        assert eventually(predict, within=60, every=0.5) == [0, 1]
-        upload_payments(trainer, build_payments().replace({"customer": {1: 7, 7: 1}}))
-        stack.run_job("feature-fill")
-        assert predict() == [1, 0]
-        kubectl("delete", "modeldeployment", "loyalty", "-n", NAMESPACE)
+        with stack.timed("a model with a view"), connect_gateway(stack) as gateway:
+            deploy_loyalty(trainer)
+            assert eventually(predict, within=60, every=0.5) == [0, 1]
+            upload_payments(trainer, build_payments().replace({"customer": {1: 7, 7: 1}}))
+            stack.run_job("feature-fill")
+            assert predict() == [1, 0]
+            kubectl("delete", "modeldeployment", "loyalty", "-n", NAMESPACE)
 
+    def test_stream_candidates_are_judged_on_records_and_late_labels(self, stack, trainer):
+        shelf, scored = Shelf(trainer=trainer), Deployment(stack=stack, name="scored")
+        regions = list[str]()
 
-def test_stream_candidates_are_judged_on_records_and_late_labels(stack, trainer) -> None:
-    shelf, scored = Shelf(trainer=trainer), Deployment(stack=stack, name="scored")
-    regions = list[str]()
+        def apply(uri: str, *, shadow: bool = False) -> None:
+            spec = scored.build_policy(shadow=shadow, trial="0s") | {"stream": stream}
+            spec["model"]["uri"] = uri
+            stack.apply(NIGHTLY | {"metadata": {"name": scored.name}, "spec": spec})
 
-    def apply(uri: str, *, shadow: bool = False) -> None:
-        spec = scored.build_policy(shadow=shadow, trial="0s") | {"stream": stream}
-        spec["model"]["uri"] = uri
-        stack.apply(NIGHTLY | {"metadata": {"name": scored.name}, "spec": spec})
+        def order_until(phase: str, uri: str) -> dict:
+            """Write orders and the labels of earlier ones, until a rollout is in the phase."""
 
-    def order_until(phase: str, uri: str) -> dict:
-        """Write orders, and the labels of the previous ones, until a rollout is in the phase."""
+            def order() -> dict:
+                first = len(regions)
+                regions.extend([*TRUTH] * 50)
+                numbered = list(enumerate(regions))
+                orders = ({"order": f"o{n}", REGION: one} for n, one in numbered[first:])
+                broker.produce(stream["input"], orders)
+                late = numbered[max(0, first - 150) : first]
+                labels = ({"request_id": f"o{n}", "label": str(TRUTH[one])} for n, one in late)
+                broker.produce(stream["labels"], labels)
+                status = scored.await_phase(phase, uri, within=0)
+                assert status["history"][-1]["revision"]["uri"] == uri
+                return status
 
-        def order() -> dict:
-            first = len(regions)
-            regions.extend([*TRUTH] * 50)
-            numbered = list(enumerate(regions))
-            orders = ({"order": f"o{n}", REGION: one} for n, one in numbered[first:])
-            broker.produce(stream["input"], orders)
-            late = numbered[max(0, first - 150) : first]
-            labels = ({"request_id": f"o{n}", "label": str(TRUTH[one])} for n, one in late)
-            broker.produce(stream["labels"], labels)
-            status = scored.await_phase(phase, uri, within=0)
-            assert status["history"][-1]["revision"]["uri"] == uri
-            return status
+            return eventually(order, within=240, every=0.5)
 
-        return eventually(order, within=240, every=0.5)
+        host = stack.find_host().rpartition(".")[0] + ".1"
+        with stack.timed("rollouts on a stream"), run_broker(host=host) as broker:
+            stream = create_stream(broker)
+            stream |= {"labels": broker.create_topic("labels"), "idField": "order"}
+            apply(first := shelf.lay("guessing", guess=True))
+            scored.await_phase("Healthy", first)
 
-    host = stack.find_host().rpartition(".")[0] + ".1"
-    with stack.timed("rollouts on a stream"), run_broker(host=host) as broker:
-        stream = create_stream(broker)
-        stream |= {"labels": broker.create_topic("labels"), "idField": "order"}
-        apply(first := shelf.lay("guessing", guess=True))
-        scored.await_phase("Healthy", first)
+            apply(bad := shelf.lay("lacking", [*TRUTH][:2]))
+            assert order_until("RolledBack", bad)["stable"]["uri"] == first
 
-        apply(bad := shelf.lay("lacking", [*TRUTH][:2]))
-        assert order_until("RolledBack", bad)["stable"]["uri"] == first
+            apply(better := shelf.lay("knowing"), shadow=True)
+            assert order_until("Healthy", better)["stable"]["uri"] == better
 
-        apply(better := shelf.lay("knowing"), shadow=True)
-        assert order_until("Healthy", better)["stable"]["uri"] == better
+            def read_results() -> list[str]:
+                found = [one["request_id"] for one in broker.read_json(stream["output"])]
+                return found if len(found) >= len(regions) else []
 
-        def read_results() -> list[str]:
-            found = [one["request_id"] for one in broker.read_json(stream["output"])]
-            return found if len(found) >= len(regions) else []
-
-        expected = sorted(f"o{number}" for number in range(len(regions)))
-        assert sorted(eventually(read_results, within=60, every=1.0)) == expected
-        kubectl("delete", "modeldeployment", scored.name, "-n", NAMESPACE)
+            expected = sorted(f"o{number}" for number in range(len(regions)))
+            assert sorted(eventually(read_results, within=60, every=1.0)) == expected
+            kubectl("delete", "modeldeployment", scored.name, "-n", NAMESPACE)
 
 
 def test_a_release_with_serving_models_is_not_uninstalled(stack, deployment) -> None:

@@ -14,6 +14,8 @@ SHARED_FOLDERS = (
     SPARK,
 )
 """Folders whose files share servers or a trained project."""
+INSTALLING_FILES = ("tests/e2e/test_stack.py", "tests/e2e/test_backends.py")
+"""Each empties the same namespace of the node, so they cannot run at the same time."""
 
 
 class FileScheduling(LoadScopeScheduling):
@@ -25,6 +27,8 @@ class FileScheduling(LoadScopeScheduling):
             r"[\[-]spark[\]-]", nodeid
         ):  # a contract test with this parameter uses the same cluster
             return SPARK
+        if file in INSTALLING_FILES:
+            return INSTALLING_FILES[0]
         return next((folder for folder in SHARED_FOLDERS if file.startswith(folder)), file)
 
     def _assign_work_unit(self, node: WorkerController) -> None:
