@@ -10,7 +10,7 @@ from sluice.services.policy.default_policy import (
     build_prediction_gate,
     build_quality_gate,
 )
-from sluice.services.policy.deployment_file import draft_spec
+from sluice.services.policy.deployment_file import build_default_gate, build_spec
 from sluice.services.policy.label_options import parse_label_options
 from sluice.services.rollouts.hypotheses import describe_harm, describe_safety
 from sluice_core.api.load import parse_documents
@@ -68,7 +68,8 @@ def test_the_margin_follows_from_the_holdout(model, metric, margin):
 
 
 def draft(model, maturity=None, default=None):
-    spec = draft_spec(model, parse_label_options(maturity, default, has_labels=True))
+    labels = parse_label_options(maturity, default, has_labels=True)
+    spec = build_spec(build_default_gate(model, has_labels=True, labels=labels))
     kind = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
     return parse_documents([kind | {"metadata": {"name": "m"}, "spec": spec}]).deployments[0].spec
 

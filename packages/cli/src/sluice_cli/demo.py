@@ -20,6 +20,7 @@ from sluice.services.rollouts.summary import summarize_rollout
 
 from sluice_cli.output import (
     TitledPanel,
+    build_table,
     console,
     get_width,
     print_columns,
@@ -130,9 +131,7 @@ def _render_rollout(series: RolloutSeries) -> Text:
 
 def _rollouts_table(series: RolloutSeries) -> Table:
     finished = series.finished
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("rollout", "description", "outcome"):
-        table.add_column(column)
+    table = build_table("rollout", "description", "outcome")
     for number, act in enumerate(series.scenario.acts):
         if number < len(finished):
             outcome = finished[number].attempt.outcome.value

@@ -13,7 +13,7 @@ from sluice.services.erasure.subject_file import parse_subject_file
 from sluice.services.messages.text import format_count
 
 from sluice_cli.options import Output
-from sluice_cli.output import print_json, print_progress, print_text
+from sluice_cli.output import print_json, print_progress, print_result, print_text
 
 _MAX_SHOWN = 10
 _HEADLINES = {
@@ -56,11 +56,12 @@ def run(erasure: Erasure, output: Output, *, is_confirmed: bool) -> None:
 def undo(erasure: Erasure, output: Output) -> None:
     """Remove the subjects from the erasure list."""
     count = procedure.allow(erasure)
-    if output is Output.JSON:
-        print_json({"allowed": count})
-    else:
-        given = format_count(len(set(erasure.subjects)), "subject")
-        print_text(f"Removed {count} of {given} from the erasure list; erased data stays erased")
+    given = format_count(len(set(erasure.subjects)), "subject")
+    print_result(
+        {"allowed": count},
+        [f"Removed {count} of {given} from the erasure list; erased data stays erased"],
+        output,
+    )
 
 
 def _confirm(erasure: Erasure) -> None:

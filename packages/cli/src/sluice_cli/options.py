@@ -11,6 +11,7 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
+from sluice.services.tables.source_options import format_source
 
 T = TypeVar("T")
 
@@ -65,6 +66,12 @@ def parse_pairs(typed: list[str] | None, option: str, key: str) -> list[tuple[st
     if any("=" not in pair for pair in typed or ()):
         raise typer.BadParameter(f"{option} must have the form {key}=VALUE")
     return [pair.partition("=")[::2] for pair in typed or ()]
+
+
+def parse_source_options(path: str, pairs: list[str] | None, query: str = "") -> dict[str, str]:
+    """Return the keys of a source, for its location and the values of --source and --query."""
+    keys = {key.strip(): value for key, value in parse_pairs(pairs, "--source", "KEY")}
+    return format_source(path, keys, query)
 
 
 @contextmanager

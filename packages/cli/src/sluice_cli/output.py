@@ -25,6 +25,8 @@ from sluice.services.messages.text import escape_controls, to_one_line
 from sluice.services.messages.wrapping import MAX_WIDTH, wrap_text
 from typing_extensions import override
 
+from sluice_cli.options import Output
+
 UNWRAPPED_WIDTH: Final = 100_000
 """The width used without a terminal. It exceeds the length of any line."""
 _STATE_STYLES: Final = {
@@ -148,6 +150,20 @@ def print_progress(text: str) -> None:
 def print_json(value: Any) -> None:
     """Print JSON to standard output, without wrapping or colour."""
     typer.echo(json.dumps(value, indent=2, default=str))
+
+
+def print_result(values: object, lines: Iterable[str], output: Output) -> None:
+    """Print a result as JSON or as text."""
+    if output is Output.JSON:
+        print_json(values)
+        return
+    for line in lines:
+        print_text(line)
+
+
+def build_table(*columns: str) -> Table:
+    """Return an empty table without a frame."""
+    return Table(*columns, box=None, padding=(0, 2, 0, 0))
 
 
 def render_state(state: str) -> Text:

@@ -7,9 +7,8 @@ from typing import Any
 import typer
 from sluice.services.messages.usage import UsageError
 from sluice.services.packages.importing import NAMED_TWICE, ImportSettings, import_package
-from sluice.services.tables.source_options import format_source
 
-from sluice_cli.options import Output, parse_pairs
+from sluice_cli.options import Output, parse_pairs, parse_source_options
 from sluice_cli.output import console, err_console, print_json, print_warning
 
 _LISTS = ("features", "classes", "personal", "keep_missing")
@@ -19,14 +18,14 @@ def import_and_print(
     *, data: str, stated: list[str] | None, fills: list[str] | None, output: Output, **typed: Any
 ) -> None:
     """Import a model with the options of `sluice package`, and print the next step."""
-    source = {key.strip(): value for key, value in parse_pairs(stated, "--source", "KEY")}
+    source = parse_source_options(data, stated)
     filled = parse_pairs(fills, "--fill", "COLUMN")
     if len(dict(filled)) < len(filled):
         raise typer.BadParameter(NAMED_TWICE)
     typed |= {name: _split(typed[name]) for name in _LISTS}
     typed["costs"] = dict(parse_pairs(typed["costs"], "--cost", "ERROR")) or None
     try:
-        settings = ImportSettings(source=format_source(data, source), fills=dict(filled), **typed)
+        settings = ImportSettings(source=source, fills=dict(filled), **typed)
     except UsageError as error:
         raise typer.BadParameter(str(error)) from None
     with err_console.status("importing") as status, redirect_stdout(sys.stderr):  # models may print

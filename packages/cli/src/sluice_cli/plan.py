@@ -6,7 +6,7 @@ from rich.text import Text
 from sluice.services.policy.plan import Plan, format_strategy, list_notes, list_warnings
 
 from sluice_cli.options import Output
-from sluice_cli.output import TitledPanel, console, print_json
+from sluice_cli.output import TitledPanel, build_table, console, print_json
 
 
 def show_plans(plans: list[Plan], output: Output) -> None:
@@ -29,7 +29,7 @@ def _render_plan(one: Plan) -> RenderableType:
 
 
 def _step_table(one: Plan) -> Table:
-    table = _new_table("step", "", "weight", "mirror", "ends")
+    table = build_table("step", "", "weight", "mirror", "ends")
     for step in one["steps"]:
         mirror = f"{step['mirror']}%" if step["mirror"] else ""
         cells = (str(step["step"]), step["title"], f"{step['weight']}%", mirror, step["ends"])
@@ -38,7 +38,7 @@ def _step_table(one: Plan) -> Table:
 
 
 def _gate_table(one: Plan) -> Table:
-    table = _new_table("gate", "role", "test", "alpha/safe", "required in step", "from")
+    table = build_table("gate", "role", "test", "alpha/safe", "required in step", "from")
     for gate in one["gates"]:
         table.add_row(
             gate["name"],
@@ -48,11 +48,4 @@ def _gate_table(one: Plan) -> Table:
             ", ".join(map(str, gate["awaitedIn"])) or "none",
             gate["from"],
         )
-    return table
-
-
-def _new_table(*columns: str) -> Table:
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in columns:
-        table.add_column(column)
     return table

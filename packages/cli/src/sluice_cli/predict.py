@@ -21,10 +21,9 @@ from sluice.services.predict.local import (
 )
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
-from sluice.services.tables.source_options import format_source
 
 from sluice_cli.monitor import render_columns
-from sluice_cli.options import build_options, parse_pairs
+from sluice_cli.options import build_options, parse_source_options
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 
 NEEDS_ATTENTION: Final = 2
@@ -84,13 +83,12 @@ class PredictOptions:
 
 def parse_options(typed: Mapping[str, Any]) -> PredictOptions:
     """Convert the parameters of `sluice predict`."""
-    keys = {key.strip(): value for key, value in parse_pairs(typed["stated"], "--source", "KEY")}
     kept = (name.strip() for names in typed["keep"] or () for name in names.split(","))
     batch = build_options(
         BatchSettings,
         typed,
         model=build_options(ModelSettings, typed),
-        source=format_source(typed["source"], keys, typed["query"]),
+        source=parse_source_options(typed["source"], typed["stated"], typed["query"]),
         keep=tuple(filter(None, kept)) if typed["keep"] else None,
         record=not typed["no_record"],
         ledger=typed["ledger"] or "",

@@ -22,7 +22,7 @@ from sluice.services.training.runs import (
 )
 
 from sluice_cli.options import Output, report_as_usage
-from sluice_cli.output import console, print_json
+from sluice_cli.output import build_table, console, print_json
 
 _DIGEST_LENGTH: Final = len("sha256:") + 12
 
@@ -33,7 +33,7 @@ def list_runs(registry: Registry, most: int, output: Output) -> None:
     if output is Output.JSON:
         print_json([run_to_dict(run) for run in runs])
         return
-    table = _new_table("run", "when", "model", "accepted", "hold-out metrics", "rows", "trials")
+    table = build_table("run", "when", "model", "accepted", "hold-out metrics", "rows", "trials")
     for run in runs:
         metrics = "  ".join(f"{name} {value:.4g}" for name, value in run.main_metrics.items())
         model = f"{run.model}/{run.version}" if run.version else run.model
@@ -71,7 +71,7 @@ def list_trials(registry: Registry, named: str, most: int, output: Output) -> No
 
 def _build_ranking(trials: Sequence[TrialRun]) -> Table:
     metric = next((name for trial in trials for name in trial.metrics), "")
-    table = _new_table("", metric, "estimator", "parameters")
+    table = build_table("", escape(metric), "estimator", "parameters")
     for one in trials:
         value = "failed" if metric not in one.metrics else f"{one.metrics[metric]:.4g}"
         parameters = ", ".join(f"{name}={text}" for name, text in one.parameters.items())
@@ -90,7 +90,7 @@ def compare_runs(registry: Registry, first: str, second: str, output: Output) ->
     if not differences:
         console.print("the runs have the same data, code, parameters, environment and metrics")
         return
-    table = _new_table("", format_title(one), format_title(other))
+    table = build_table("", escape(format_title(one)), escape(format_title(other)))
     for part, pairs in differences.items():
         for name, pair in pairs.items():
             table.add_row(escape(f"{part}: {name}"), *(escape(_format_value(v)) for v in pair))
@@ -102,13 +102,6 @@ def _format_value(value: Any) -> str:
         return f"{value:.4g}"
     text = "" if value is None else str(value)
     return text[:_DIGEST_LENGTH] if text.startswith("sha256:") else text
-
-
-def _new_table(*columns: str) -> Table:
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in columns:
-        table.add_column(escape(column))
-    return table
 
 
 def _pick_run(runs: Sequence[TrainingRun], text: str, target: Target) -> TrainingRun:

@@ -1,26 +1,16 @@
 """Prints the results of `sluice key` and `sluice stage`."""
 
-from collections.abc import Iterable
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from sluice.services.installation.target import Target
 
 from sluice_cli.options import Output
-from sluice_cli.output import print_json, print_text
+from sluice_cli.output import print_result
 
 if TYPE_CHECKING:
     from sluice.services.packages.keys import SigningKey
     from sluice.services.stages.promotion import Promotion
-
-
-def print_result(values: object, lines: Iterable[str], output: Output) -> None:
-    """Print a result as JSON or as text."""
-    if output is Output.JSON:
-        print_json(values)
-        return
-    for line in lines:
-        print_text(line)
 
 
 def print_key(key: "SigningKey", output: Output) -> None:

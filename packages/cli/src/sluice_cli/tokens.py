@@ -2,11 +2,17 @@
 
 from collections.abc import Sequence
 
-from rich.table import Table
 from sluice.services.serving.tokens import NewToken, TokenRecord
 
 from sluice_cli.options import Output
-from sluice_cli.output import console, print_json, print_line, print_progress, print_warning
+from sluice_cli.output import (
+    build_table,
+    console,
+    print_json,
+    print_line,
+    print_progress,
+    print_warning,
+)
 
 
 def print_created(token: NewToken, output: Output) -> None:
@@ -25,7 +31,7 @@ def print_tokens(name: str, records: Sequence[TokenRecord], output: Output) -> N
     if output is Output.JSON:
         print_json([_to_dict(record) for record in records])
         return
-    table = Table("client", "id", "created", box=None, padding=(0, 2, 0, 0))
+    table = build_table("client", "id", "created")
     for record in records:
         table.add_row(*_to_dict(record).values())
     console.print(table if records else f"{name} has no API tokens")

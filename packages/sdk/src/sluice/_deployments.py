@@ -316,7 +316,7 @@ def build_deploy_request(
     )
 
 
-def _to_manifest(manifest: Manifest) -> Path | Sequence[Mapping[str, Any]]:
+def _to_manifest(manifest: Any) -> Path | Sequence[Mapping[str, Any]]:
     if isinstance(manifest, str | os.PathLike):
         return make_absolute(manifest)
     return list(manifest) if isinstance(manifest, Sequence) else [manifest]

@@ -148,8 +148,7 @@ def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> 
     """Reproduce a model. Without a folder, use the workspace if it has the model's table."""
     from sluice.services.training.verification import verify_model
 
-    with open_registry(target, workspace, None) as registry:
-        found = verify_model(model, folder or Path.cwd(), registry, None if folder else workspace)
+    found = verify_model(model, folder, target, workspace, None)
     return Verification(
         summary=found.verdict,
         step=found.data["step"],

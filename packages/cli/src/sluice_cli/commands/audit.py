@@ -102,8 +102,12 @@ def download(
     """Write the whole log to a file, which `sluice audit verify --file` checks offline."""
     from sluice.services.audit_log.verification import download_log
 
+    from sluice_cli.output import print_result
+
     count = download_log(target, ledger, file)
-    _report(output, {"file": file, "entries": count}, f"Wrote {_format_entries(count)} to {file}")
+    print_result(
+        {"file": file, "entries": count}, [f"Wrote {_format_entries(count)} to {file}"], output
+    )
 
 
 @app.command()
@@ -122,8 +126,10 @@ def redact(
     """
     from sluice.services.audit_log.maintenance import redact_entries
 
+    from sluice_cli.output import print_result
+
     count = redact_entries(target, ledger, entries, reason)
-    _report(output, {"redacted": count}, f"Redacted {_format_entries(count)}")
+    print_result({"redacted": count}, [f"Redacted {_format_entries(count)}"], output)
 
 
 @app.command("record-restore")
@@ -138,8 +144,10 @@ def record(
     """Record that you restored the ledger's database. `sluice backup restore` does this itself."""
     from sluice.services.audit_log.maintenance import record_restore
 
+    from sluice_cli.output import print_result
+
     record_restore(target, ledger, reason)
-    _report(output, {"recorded": True}, "Recorded the restore")
+    print_result({"recorded": True}, ["Recorded the restore"], output)
 
 
 def _print_verification(result: "AuditVerification") -> None:
@@ -158,15 +166,6 @@ def _print_verification(result: "AuditVerification") -> None:
     print_text(f"Public key: {result.key or 'none'}")
     for warning in result.warnings:
         print_text(f"Warning: {warning}")
-
-
-def _report(output: Output, fields: dict[str, object], text: str) -> None:
-    from sluice_cli.output import print_json, print_text
-
-    if output is Output.JSON:
-        print_json(fields)
-    else:
-        print_text(text)
 
 
 def _format_entries(count: int) -> str:

@@ -44,13 +44,12 @@ def check(
     from sluice.services.ci.check import check_project
     from sluice.services.ci.report import TEXT_FILE
 
-    from sluice_cli.output import print_json, print_text
+    from sluice_cli.output import print_result
 
     result = check_project(file, workspace, target, report, backtest)
-    if output is Output.JSON:
-        print_json(result.model_dump(mode="json"))
-    else:
-        print_text(f"passed; the report is {report / TEXT_FILE}")
+    print_result(
+        result.model_dump(mode="json"), [f"passed; the report is {report / TEXT_FILE}"], output
+    )
 
 
 @app.command()
@@ -66,13 +65,14 @@ def comment(
     """
     from sluice.services.ci.comments import post_report
 
-    from sluice_cli.output import print_json, print_text
+    from sluice_cli.output import print_result
 
     posted = post_report(report, name, commit, os.environ)
-    if output is Output.JSON:
-        print_json({"id": posted.id, "created": posted.is_new})
-    else:
-        print_text(f"{'created' if posted.is_new else 'updated'} comment {posted.id}")
+    print_result(
+        {"id": posted.id, "created": posted.is_new},
+        [f"{'created' if posted.is_new else 'updated'} comment {posted.id}"],
+        output,
+    )
 
 
 @app.command()

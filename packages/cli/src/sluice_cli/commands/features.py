@@ -245,11 +245,10 @@ def export(
     from sluice.services.features.export import export_features
     from sluice.services.features.inventory import Scope
 
-    from sluice_cli.output import print_json, print_text
+    from sluice_cli.output import print_result
 
     scope = Scope(target=target, project=file, workspace=workspace, store=store)
     files = {name: str(path) for name, path in export_features(scope, to).items()}
-    if output is Output.JSON:
-        print_json(files)
-    else:
-        print_text(f"Exported {', '.join(files)} to {to}. Run `feast apply` in that folder.")
+    print_result(
+        files, [f"Exported {', '.join(files)} to {to}. Run `feast apply` in that folder."], output
+    )

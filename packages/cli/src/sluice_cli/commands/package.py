@@ -224,7 +224,7 @@ def sign_package(
 
     from sluice.services.packages.signing import sign_model
 
-    from sluice_cli.stages import print_result
+    from sluice_cli.output import print_result
 
     done = sign_model(model, target, workspace, registry, key, signature)
     lines = f"{done.model}: signed, {done.digest}", f"signature: {done.location}"

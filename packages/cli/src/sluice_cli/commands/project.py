@@ -19,6 +19,7 @@ from sluice_cli.options import (
     ProjectOption,
     SettingsOption,
     WorkspaceOption,
+    parse_source_options,
 )
 
 
@@ -131,12 +132,11 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
 
 
 def _parse_source(tables: list[str], query: str | None, pairs: list[str] | None) -> dict[str, str]:
-    stated = dict(_split_pair(pair) for pair in pairs or ())
     if query and len(set(tables)) > 1:
         raise typer.BadParameter(
             "--query applies to a single --from; add other tables under `views` in the file"
         )
-    return {"path": tables[0], **stated, **({"query": query} if query else {})}
+    return parse_source_options(tables[0], pairs, query or "")
 
 
 def _write_draft(
@@ -175,13 +175,6 @@ def _write_template(name: str, file: Path) -> None:
     console.print(
         f"created {schema}, a JSON Schema for completion and validation in editors", markup=False
     )
-
-
-def _split_pair(pair: str) -> tuple[str, str]:
-    key, found, value = pair.partition("=")
-    if not found:
-        raise typer.BadParameter(f"--source {pair}: expected KEY=VALUE")
-    return key.strip(), value
 
 
 def train(  # noqa: PLR0913, PLR0917 - each is an option of the command

@@ -27,7 +27,7 @@ def attest(
     """Submit a package's evaluation and signatures as ModelAttestations."""
     from sluice.services.approvals.attestations import attest_model
 
-    from sluice_cli.stages import print_result
+    from sluice_cli.output import print_result
 
     names = attest_model(target, workspace, model)
     print_result({"attestations": names}, [f"modelattestation/{one}" for one in names], output)
@@ -49,7 +49,7 @@ def export(
     """Show the signed result of a deployment's rollout, and save it with --to."""
     from sluice.services.stages.statements import export_statement
 
-    from sluice_cli.stages import print_result
+    from sluice_cli.output import print_result
 
     found = export_statement(target, name, digest, to)
     print_result(found.to_dict(), found.describe(), output)
@@ -78,7 +78,7 @@ def verify(
     """Verify a statement without contacting the stage that signed it."""
     from sluice.services.stages.statements import verify_file
 
-    from sluice_cli.stages import print_result
+    from sluice_cli.output import print_result
 
     found = verify_file(target, file, key=key, stage=stage, min_soak=min_soak, digest=digest)
     print_result(found.to_dict(), found.describe(), output)

@@ -73,15 +73,12 @@ def retention(
     from sluice.services.installation.local.retention import get_retention, set_retention
     from sluice.services.messages.text import format_count
 
-    from sluice_cli.output import print_json, print_text
+    from sluice_cli.output import print_result
 
     if days is not None:
         if days != "off" and not days.removesuffix("d").isdecimal():
             raise typer.BadParameter(f"{days}: expected a number of days, such as 90, or `off`")
         set_retention(target, None if days == "off" else int(days.removesuffix("d")))
     kept = get_retention(target)
-    if output is Output.JSON:
-        print_json({"days": kept})
-    else:
-        period = f"for {format_count(kept, 'day')}" if kept else "without a time limit"
-        print_text(f"The ledger keeps predictions {period}")
+    period = f"for {format_count(kept, 'day')}" if kept else "without a time limit"
+    print_result({"days": kept}, [f"The ledger keeps predictions {period}"], output)

@@ -39,7 +39,6 @@ def verify(
 ) -> None:
     """Reproduce a model from its record, and report the first step whose result differs."""
     from rich.markup import escape
-    from sluice.services.installation.registry_access import open_registry
     from sluice.services.training.verification import verify_model
 
     from sluice_cli.output import console, err_console, print_json, print_line
@@ -47,8 +46,8 @@ def verify(
 
     # With JSON output, progress goes to stderr so that scripts can parse stdout.
     progress_console = err_console if output is Output.JSON else console
-    with show_steps_on(progress_console), open_registry(target, workspace) as registry:
-        found = verify_model(model, folder, registry, workspace if folder == Path() else None)
+    with show_steps_on(progress_console):
+        found = verify_model(model, None if folder == Path() else folder, target, workspace)
     is_same = found.data["same"]
     if output is Output.JSON:
         print_json(found.data)

@@ -197,11 +197,6 @@ def report_draft(target: Target, subject: str, gate: QualityGate, labels: Labels
     warn_about_retention(target, labels)
 
 
-def draft_spec(package: ModelPackage, labels: Labels | None = None) -> dict[str, Any]:
-    """Return the `spec` that `sluice rollout init` writes, with a placeholder as the model URI."""
-    return build_spec(build_default_gate(package, has_labels=True, labels=labels))
-
-
 def build_spec(
     gate: QualityGate, *, has_labels: bool = True, is_batch: bool = False
 ) -> dict[str, Any]:

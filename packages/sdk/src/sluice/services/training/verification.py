@@ -15,6 +15,8 @@ from sluice_package.package import ModelPackage
 from sluice_pipelines.module_runner import PATIENT_THREADS
 
 from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_access import open_registry
+from sluice.services.installation.target import Target
 from sluice.services.messages.notices import show_steps
 
 if TYPE_CHECKING:
@@ -34,22 +36,26 @@ class Reproduction:
 
 
 def verify_model(
-    model: str, folder: Path, registry: Registry, workspace: Path | None = None
+    model: str, folder: Path | None, target: Target, workspace: Path, named: str | None = ""
 ) -> Reproduction:
     """Reproduce a model, and compare each step with its record.
 
-    Paths are relative to `folder`, or to `workspace` if the model's table is stored there.
+    Paths are relative to `folder`. It defaults to `workspace` if the model's table is stored there,
+    and else to the working directory. See `open_registry` for `named`.
 
     Raises:
         ModelNotFoundError: The version does not exist.
         RecordError: The record does not describe how the model was trained.
     """
     uri = f"{REGISTRY_PREFIX}{model.removeprefix(REGISTRY_PREFIX)}"
-    with registry.open_package(uri) as recorded:
+    with (
+        open_registry(target, workspace, named) as registry,
+        registry.open_package(uri) as recorded,
+    ):
         source = recorded.lineage.get("parameters", {}).get("values", {}).get("source", {})
         path = source.get("path", "")
-        if workspace and path.startswith("data/") and (workspace / path).is_file():
-            folder = workspace
+        is_stored = path.startswith("data/") and (workspace / path).is_file()
+        folder = folder or (workspace if is_stored else Path())
         found = _make_again(recorded, folder, registry)
     differences = [hide_passwords(one) for one in found.differences]
     verdict = (
