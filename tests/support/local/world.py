@@ -12,7 +12,8 @@ from typing import Any
 
 import httpx
 import yaml
-from sluice.services.rollouts.status import read_view
+from sluice.services.installation.target import Target
+from sluice.services.rollouts.status import read_snapshot
 from sluice_core.api.load import parse
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
@@ -118,7 +119,7 @@ class Laptop:
 
     def view(self, name: str = NAME) -> dict[str, Any]:
         """What `sluice rollout get -o json` prints, without the second that a process takes."""
-        return read_view(self.home, name)
+        return read_snapshot(Target(home=self.home.root), self.home.rollouts, name).view
 
     def until(
         self,

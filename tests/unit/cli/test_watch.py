@@ -2,7 +2,7 @@
 
 import pytest
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.status import is_over, read_snapshot, read_view
+from sluice.services.rollouts.status import is_over, read_snapshot
 from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import show_changes
 from sluice_core.phase import Phase
@@ -19,7 +19,7 @@ def laptop(tmp_path):
 
 
 def test_a_deployment_is_stopped_while_sluice_is_not_running(laptop):
-    seen = read_view(laptop.home, NAME)
+    seen = read_snapshot(Target(home=laptop.home.root), laptop.home.rollouts, NAME).view
     assert seen["phase"] == "Stopped"
     assert "`sluice up`" in seen["message"]
     assert is_over(seen)
@@ -27,7 +27,7 @@ def test_a_deployment_is_stopped_while_sluice_is_not_running(laptop):
 
 def test_the_controller_status_is_shown_while_it_is_running(laptop):
     with hold_lock(laptop.home):
-        seen = read_view(laptop.home, NAME)
+        seen = read_snapshot(Target(home=laptop.home.root), laptop.home.rollouts, NAME).view
     assert seen["phase"] == laptop.status.phase == "Initializing"
     assert seen["message"] == laptop.status.message
 

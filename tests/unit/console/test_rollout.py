@@ -13,7 +13,7 @@ from sluice.services.installation.target import Target
 from sluice.services.rollout_page import journal
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import build_record, explain_moment
-from sluice.services.rollouts.status import read_view
+from sluice.services.rollouts.status import read_snapshot
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
@@ -102,7 +102,8 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
 @pytest.mark.slow
 def test_numbers_equal_the_cli_and_survive_the_next_attempt(serving, console):
     start(serving, "2", FAILING, WAIT, [LATENCY, ERRORS]).until(Phase.ROLLED_BACK)
-    view, page = read_view(serving.home, NAME), console.read(ADDRESS)
+    view = read_snapshot(Target(home=serving.home.root), serving.home.rollouts, NAME).view
+    page = console.read(ADDRESS)
     assert "Gate “errors” proved harm" in page["status"]
     assert page["gates"].startswith("Gates errors")
     for gate in view["gates"]:

@@ -285,13 +285,6 @@ class Home:
         waiting = (body for body in self.rollouts.actions(name) if not body.get("status"))
         return tuple(parse_action(body) for body in waiting)
 
-    def clear_actions(self, actions: tuple[Action, ...], upto: str) -> None:
-        """Delete the actions up to the ID `upto`, which a saved status has already applied."""
-        done = {action.id for action in actions if action.id <= upto}
-        bodies = {parse_action(body).id: body for body in self.objects.list(ROLLOUT_ACTION)}
-        for number in done & bodies.keys():
-            self.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(bodies[number]))
-
     def replay(self, name: str, attempt: int) -> Iterator[ReplayedDecision]:
         """Replay every decision of an attempt from its recorded observations.
 

@@ -139,16 +139,10 @@ def test_actions_are_listed_in_request_order(home):
     assert [action.verb for action in asked] == verbs
 
 
-def test_applied_actions_are_removed_and_later_ones_kept(home):
-    first = home.ask(NAME, ActionVerb.PAUSE, "churn-1", "")
-    second = home.ask(NAME, ActionVerb.RESUME, "churn-1", "")
-    home.clear_actions(home.actions(NAME), upto=first.id)
-    assert home.actions(NAME) == (second,)
-
-
 def test_actions_keep_their_order_after_the_clock_is_set_back(home, monkeypatch):
     paused = home.ask(NAME, ActionVerb.PAUSE, "churn-1", "")
-    home.clear_actions(home.actions(NAME), upto=paused.id)
+    (stored,) = home.rollouts.actions(NAME)
+    home.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(stored))
     monkeypatch.setattr("time.time_ns", lambda: 17)
     later = [home.ask(NAME, verb, "churn-1", "") for verb in (ActionVerb.ABORT, ActionVerb.RETRY)]
     assert home.actions(NAME) == tuple(later)

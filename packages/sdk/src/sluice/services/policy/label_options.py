@@ -18,8 +18,6 @@ from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.messages.notices import warn
 from sluice.services.messages.text import format_count
 
-_DAY = timedelta(days=1)
-
 
 def parse_policy_options(
     label_maturity: object = None,

@@ -12,7 +12,6 @@ from sluice_core.phase import DEGRADED, IDLE_PHASES, NOT_RECOMMENDED, RECOMMENDE
 from sluice_kube.errors import ClusterError, ExternalError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.home import Home
 
 from sluice.services.installation.base_url import find_base_url
 from sluice.services.installation.choice import choose_installation
@@ -222,12 +221,3 @@ def mark_if_stopped(view: RolloutView, target: Target) -> RolloutView:
         "observed": None,
         "outage": "",
     }
-
-
-def read_view(home: Home, name: str) -> RolloutView:
-    """Return the latest view of a local deployment.
-
-    Raises:
-        SpecError: The deployment does not exist or has not been reconciled yet.
-    """
-    return _observed_view(Target(home=home.root), home.rollouts.find(name))
