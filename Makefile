@@ -81,25 +81,24 @@ type-others: environments ## Check the types of the serving runtimes and the ben
 	@# modules of one bench import each other by name, so each folder is checked separately
 	@for bench in tools/bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
 
-test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, lint and types
+test: ## Tier 1, needs only Python: unit, property and scenario tests, lint and types
 	@$(TIMED) 'make test' $(SUBMAKE) --jobs 2 test-fast test-beside
 
 test-beside: environments
-	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify; status=$$?; \
-	$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving TIER=fast && exit $$status
+	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify
 
 test-fast: environments
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
 
-test-serving: environments ## Test the runtimes for Seldon, which have their own environments; TIER=fast selects a tier
-	packages/serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
-	packages/serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
+test-serving: environments ## Test the runtimes for Seldon, which have their own environments
+	packages/serving/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving
+	packages/serving-v1/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving_v1
 
-test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow, Envoy and the slow tests; needs Debian and Go
+test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow, Envoy, MLServer and the slow tests; needs Debian and Go
 	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers $(BESIDE)
 
 test-servers-beside: environments
-	@$(TIMED) --buffered 'other types, serving runtimes and docs' $(SUBMAKE) type-others test-serving docs TIER=integration
+	@$(TIMED) --buffered 'other types, serving runtimes and docs' $(SUBMAKE) type-others test-serving docs
 
 test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores

@@ -143,6 +143,7 @@ def test_reading_and_joining_give_the_table_of_the_in_memory_stage(in_memory, on
     assert len(Dataset.open(on_engine[0].folder / "raw").parts) >= ROWS / PART_ROWS
 
 
+@pytest.mark.slow
 def test_validation_gives_the_same_report_rows_and_quarantine(in_memory, on_engine):
     assert on_engine[2] == in_memory[2]
     assert on_engine[2]["reasons"]["order: not unique"] == 2

@@ -96,6 +96,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_a_package_predicts_its_sample_like_the_fitted_model(tmp_path, case):
     values, steps, form = CASES[case]

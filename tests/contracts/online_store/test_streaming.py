@@ -71,6 +71,7 @@ def list_fields(store, spec=SPEC):
     return {field for batch in store.backend.scan(VIEW_PREFIX + spec.digest) for field in batch}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_values_equal_the_oracle_after_every_batch(store, add, variant):
     spec, rng = make_spec(**VARIANTS[variant]), random.Random(variant)

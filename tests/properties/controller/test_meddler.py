@@ -37,6 +37,7 @@ def test_a_rollout_is_paused_when_its_traffic_is_edited_repeatedly(storm):
     assert {status["traffic"]["desiredWeight"] for status in paused} == {10}
 
 
+@pytest.mark.slow
 def test_the_rollout_resumes_automatically_when_the_edits_stop(storm):
     found = statuses(storm)
     last_pause = max(n for n, status in enumerate(found) if "pause" in status)

@@ -113,6 +113,7 @@ def test_views_that_exceed_the_memory_are_computed_in_buckets(monkeypatch, tmp_p
     assert find_differences(expected, found)[:5] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("over", "tile", "known_at"),
     [

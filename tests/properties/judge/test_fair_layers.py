@@ -64,6 +64,7 @@ def classes(stable, mine, requests):
     ]
 
 
+@pytest.mark.slow
 @few
 @given(st.floats(0.02, 0.98), st.floats(-1, 1))
 def test_a_class_within_the_margin_expects_no_proof_of_harm(share, lean):
@@ -81,6 +82,7 @@ def test_a_class_that_appears_late_expects_no_proof_of_harm():
     assert expected(SHIFT, classes(rare, rare, 1), 4)[0] <= 1 + ROUNDING
 
 
+@pytest.mark.slow
 @few
 @given(st.floats(0.05, 0.6), st.floats(0, 1), st.booleans())
 def test_a_class_at_the_margin_or_beyond_expects_no_proof_of_safety(share, more, fuller):

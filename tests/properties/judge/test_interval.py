@@ -3,6 +3,7 @@
 from math import log
 
 import numpy as np
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from scipy.stats import binom
@@ -66,6 +67,7 @@ def test_gain_bounds_exclude_the_margin_exactly_when_a_verdict_is_currently_prov
         assert ((-1 if effect.lo is None else effect.lo) > -0.02) == (evidence.e_safe > 20)
 
 
+@pytest.mark.slow
 def test_the_true_ratio_leaves_the_bounds_at_any_check_in_few_rollouts():
     rng = np.random.default_rng(11)
     rollouts, missed, true_ratio = 150, 0, 3.0

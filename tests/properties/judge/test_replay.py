@@ -83,6 +83,7 @@ def restarted(evidence):
     return Evidence.from_json(json.loads(json.dumps(evidence.to_json())))
 
 
+@pytest.mark.slow
 @given(trials())
 def test_a_restart_after_each_window_gives_identical_results(trial):
     test, windows = trial
@@ -92,6 +93,7 @@ def test_a_restart_after_each_window_gives_identical_results(trial):
     assert evidence == judged(test, windows)
 
 
+@pytest.mark.slow
 @given(trials(), st.data())
 def test_missing_windows_anywhere_give_identical_results(trial, data):
     test, windows = trial
@@ -113,6 +115,7 @@ def fleets(draw):
     ]
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_a_gate_gives_identical_results_alone_and_among_many(gates):
     assert update_all(gates) == [update(*gate) for gate in gates]
@@ -131,6 +134,7 @@ def test_a_row_gives_identical_results_alone_and_in_a_batch(kind, data):
         assert log_e_value(together).tobytes() == log_e_value(alone).tobytes()
 
 
+@pytest.mark.slow
 @given(trials(), st.integers(0, 8))
 def test_safety_evidence_after_a_reset_depends_only_on_later_windows(trial, cut):
     test, windows = trial
@@ -143,6 +147,7 @@ def test_safety_evidence_after_a_reset_depends_only_on_later_windows(trial, cut)
         assert whole.e_safe == pytest.approx(alone.e_safe)
 
 
+@pytest.mark.slow
 @given(trials())
 def test_a_verdict_is_never_revoked(trial):
     test, windows = trial
@@ -154,6 +159,7 @@ def test_a_verdict_is_never_revoked(trial):
         evidence = later
 
 
+@pytest.mark.slow
 @given(st.sampled_from(MIXTURES), st.data(), st.randoms(use_true_random=False))
 def test_the_order_of_windows_does_not_matter_to_the_wealth(kind, data, chance):
     test, some = kind

@@ -385,6 +385,7 @@ def test_the_inventory_warns_about_an_edited_approver(site):
     assert [one["reason"] for one in ask(site.folder, "inventory")["gaps"]] == ["EntryChanged"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("are_promoted", [True, False])
 def test_questions_read_each_entry_a_constant_number_of_times(tmp_path, monkeypatch, are_promoted):
     reads = []

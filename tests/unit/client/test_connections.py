@@ -100,6 +100,7 @@ def test_concurrent_requests_share_a_limited_number_of_connections(url, monkeypa
     assert len({one.revision for one in asyncio.run(send_many())}) == 3
 
 
+@pytest.mark.slow
 def test_connections_that_expire_during_a_burst_lose_no_request(url, monkeypatch):
     clock = SimpleNamespace()
     monkeypatch.setattr("httpcore._async.http11.time", clock)

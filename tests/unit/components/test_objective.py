@@ -87,6 +87,7 @@ def test_an_invalid_objective_is_explained(tmp_path, keys, message):
         parse_project(parse_document(text, "sluice.yaml"), tmp_path)
 
 
+@pytest.mark.slow
 def test_the_final_model_flags_as_many_new_rows_as_were_positive(detector):
     scores = load_model(detector).predict_proba(draw(50_000, seed=1)[["x"]])[:, 0]
 
@@ -152,6 +153,7 @@ def test_five_positives_are_too_few_for_a_threshold(tmp_path):
         train(tmp_path, rows, target=AUTO, split={"method": "stratified", "holdout": 0.2})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sections", "reason"),
     [
@@ -164,6 +166,7 @@ def test_a_model_that_cannot_serve_its_objective_is_rejected(tmp_path, sections,
     assert reason in refusals(train(tmp_path, **sections))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sections", [{"checks": {"detection": False}}, {"target": AUTO | {"threshold": 0.5}}]
 )
@@ -195,6 +198,7 @@ def test_more_recall_for_more_false_alarms_is_only_reported(tmp_path, detector):
     assert read_objective(new).is_declared
 
 
+@pytest.mark.slow
 def test_a_forecast_that_halves_the_total_is_rejected(tmp_path):
     rows = ROWS.assign(y=np.random.default_rng(3).gamma(0.5, 10 + ROWS.x))
     median = {"class": "sklearn.svm.LinearSVR"}
@@ -208,6 +212,7 @@ def test_a_forecast_that_halves_the_total_is_rejected(tmp_path):
     assert inferred.error_cap == pytest.approx(read_objective(new).error_cap, rel=0.4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("value", "key"), [(1e9, "maximum"), (-1e9, "minimum")])
 def test_a_rejection_names_an_outlier_in_the_target(tmp_path, value, key):
     rows = ROWS.assign(y=ROWS.x.mask(ROWS.index == 7, value))
@@ -217,6 +222,7 @@ def test_a_rejection_names_an_outlier_in_the_target(tmp_path, value, key):
         require_accepted(read_evaluation(package), None)
 
 
+@pytest.mark.slow
 def test_a_class_that_the_new_data_lacks_is_noticed(tmp_path):
     rows = ROWS.assign(y=np.select([ROWS.x > 2, ROWS.x > 0], ["peak", "high"], "low"))
     old, rule = train(tmp_path / "a", rows), {"metric": "accuracy", "margin": 0.05}

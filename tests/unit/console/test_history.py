@@ -78,6 +78,7 @@ def test_the_history_has_the_attempts_models_metrics_and_people(site, console):
     assert f"{VALIDATOR} Approve as Validator churn/2 Checked <b>by group</b>" in page["activities"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("site", "console")
 def test_the_history_links_to_mlflow_and_kubeflow():
     login = SecretLogin(Target())

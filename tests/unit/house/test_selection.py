@@ -183,12 +183,14 @@ def test_a_guarantee_runs_although_its_variant_is_omitted(tmp_path):
     assert {test for test, outcome in outcomes.items() if outcome == "passed"} == ran
 
 
+@pytest.mark.slow
 def test_a_variant_counts_only_if_it_ran_in_time(tmp_path):
     late = ["--variants", "tests/test_b.py*[x]", "--until", "1"]
     report = run_toy(tmp_path, ["--no-variants"], ["--variants", "tests/test_a.py"], late)
     assert report == ["omitted: tests/test_b.py*[x]"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [[], ["-p", "xdist.plugin", "-n", "1"]], ids=["alone", "xdist"])
 def test_a_deselected_guarantee_is_not_proven(tmp_path, workers):
     report = run_toy(tmp_path, ["-k", "not safe", *workers])

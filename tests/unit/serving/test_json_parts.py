@@ -15,6 +15,7 @@ def read(load, *arguments):
         return str(error)
 
 
+@pytest.mark.slow
 def test_valid_and_corrupt_requests_parse_the_same_in_parts_and_whole():
     rng = random.Random(1)
     for _ in range(10_000):

@@ -7,6 +7,7 @@ from sluice_serving.errors import SettingsError
 from support.messages import raises
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["sluice_serving.launcher", "sluice.services.server.process"])
 def test_the_processes_of_local_mode_start_without_the_largest_libraries(module):
     program = f"import sys, {module}; print(*sys.modules)"

@@ -202,6 +202,7 @@ def test_the_batches_of_one_second_reach_the_ledger_as_one_summary(world):
     assert [one.rows for one in world.summaries()] == [600, 200]
 
 
+@pytest.mark.slow
 def test_a_day_long_ledger_outage_loses_no_row_and_keeps_hourly_summaries(world):
     recorder = world.build_recorder()
     world.file.mkdir()

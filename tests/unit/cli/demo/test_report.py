@@ -31,6 +31,7 @@ def test_the_report_loads_no_external_resources(page):
     assert not re.search(r"""(src|href|url\()=?["']?https?:""", page)
 
 
+@pytest.mark.slow
 def test_every_act_has_its_plot_description_and_outcome(page, played):
     assert page.count('class="card" id="act-1-gate-errors"') == 1
     assert page.count('class="card bad" id="act-2-gate-errors"') == 1

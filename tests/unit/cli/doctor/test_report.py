@@ -73,6 +73,7 @@ def kubeconfig(folder: Path, host: str) -> str:
     return str(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [("--only", "everything"), ("--frob",), ("here",)])
 def test_a_usage_error_has_its_own_exit_status(words):
     assert doctor(*words).returncode == 2

@@ -112,6 +112,7 @@ def test_events_count_once_and_only_after_they_arrived(shop):
     assert found[failed.name].to_pylist() == counts.reindex(orders.id, fill_value=0).tolist()
 
 
+@pytest.mark.slow
 def test_earlier_outcomes_are_not_proposed(shop):
     assert not [name for name in shop[0].features.names if "returned" in name]
 

@@ -100,6 +100,7 @@ def test_pagination_follows_link_headers_urls_and_cursors(server):
     assert ages(first, pages={"next": "meta.next_cursor", "parameter": "after"}) == [6, 7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", [(200, []), (404, {"detail": "no such page"})])
 def test_numbered_pages_end_with_one_that_is_empty_or_absent(server, ending):
     first = server.lay("/a?offset=0", {"total": 3, "rows": people(1, 2)})
@@ -232,6 +233,7 @@ def test_a_next_url_is_followed_from_any_usual_place(server, envelope, headers):
     assert ages(server.lay("/a", {**envelope, "rows": people(1, 2)}, **headers)) == [1, 2, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("envelope", "headers", "name"),
     [

@@ -100,6 +100,7 @@ def test_a_folder_name_survives_every_uri(tmp_path, name):
         assert resolve_path(Revision(name="trips-a", uri=uri)) == folder
 
 
+@pytest.mark.slow
 def test_a_model_that_mlflow_has_loaded_is_intact(workspace, version, tmp_path):
     import mlflow.sklearn  # noqa: PLC0415 - `connect` disables telemetry first
 

@@ -174,6 +174,7 @@ def propose(proposals, most, together=1):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["grid", "random", "bayesian"])
 def test_few_choices_are_each_tried_once_and_then_the_search_ends(method):
     wanted = tune(method, {"C": [1, 2, 3, 4, 5], "max_iter": {"low": 1, "high": 4}})

@@ -72,6 +72,7 @@ def double(_, said):
     return classify(np.minimum(2 * said.probability[:, 1], 1), said.truth)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("goal", "change", "measure"),
     [

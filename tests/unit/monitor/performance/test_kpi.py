@@ -95,6 +95,7 @@ def test_a_large_decline_of_a_noisy_metric_is_not_reported_as_healthy():
     assert (last.alarm, last.reason) == (None, "NotProven")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("last", "alarm"), [(0.5, False), (0.4, True)])
 def test_a_decline_that_is_slower_than_the_history_is_long_is_an_alarm(last, alarm):
     _, findings = play(np.linspace(0.5, last, 400), DAY)

@@ -71,6 +71,7 @@ def test_a_rollout_finishes_on_the_backend_where_it_began(source, target):
     assert read_reason(world, CANARY) == "RolloutInProgress"
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("turns", range(1, 34, 2))
 def test_a_move_can_be_reversed_at_any_time(source, target, turns):

@@ -114,6 +114,7 @@ class Dying:
         return call
 
 
+@pytest.mark.slow
 def test_a_kill_after_any_write_leaves_no_orphan_and_no_route_without_a_server():
     for writes in range(1, 100):
         world = WorkloadWorld()

@@ -147,6 +147,7 @@ def test_a_maturity_beyond_the_retention_is_reported(ledger):
     assert "period to 90 days" in window.error
 
 
+@pytest.mark.slow
 def test_a_trade_off_and_its_acceptance_survive_restarts_and_replay(laptop, ledger):
     start(laptop, DETECTION)
     predict(ledger, pairs := binary(flags=2))
@@ -162,6 +163,7 @@ def test_a_trade_off_and_its_acceptance_survive_restarts_and_replay(laptop, ledg
     assert all(one.equal for one in laptop.home.replay(NAME, 2))
 
 
+@pytest.mark.slow
 def test_corrections_overturn_a_promotion_after_a_restart(laptop, world, ledger):
     start(laptop, ACCURACY)
     predict(ledger, pairs := binary(noise=3))
@@ -177,6 +179,7 @@ def test_corrections_overturn_a_promotion_after_a_restart(laptop, world, ledger)
     assert all(one.equal for one in laptop.home.replay(NAME, 2))
 
 
+@pytest.mark.slow
 def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, ledger):
     start(laptop, ACCURACY)
     predict(ledger, pairs := binary(noise=3))
@@ -212,6 +215,7 @@ def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):
     assert status.gates["canary-quality"].evidence.samples == 0
 
 
+@pytest.mark.slow
 def test_reviews_decide_through_restarts_and_their_corrections_overturn_it(laptop, ledger):
     def review(rows, labels):
         ledger.append_labels(

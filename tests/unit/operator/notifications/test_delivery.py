@@ -161,6 +161,7 @@ def test_notifications_survive_an_outage_and_a_restart_with_their_ids(local, hoo
     assert not any(secret in stored + caplog.text for secret in ("s3cret", KEY))
 
 
+@pytest.mark.slow
 def test_a_hanging_receiver_blocks_neither_a_rollback_nor_another_receiver(local, hook, other):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -137,6 +137,7 @@ def measure_seconds(policy, pairs, poll):
     return rollout.seconds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "metric", ["Detection", "Cost", "BrierScore", "Ranking", "MeanSquaredError"]
 )
