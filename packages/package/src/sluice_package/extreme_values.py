@@ -107,7 +107,7 @@ def _inspect_times(values: Array, trained: Mapping[str, int]) -> _Suspects:
 
 
 def _substitute(columns: Columns, suspects: Mapping[str, _Suspects]) -> Columns:
-    """Return the columns with an ordinary value in place of each suspect."""
+    """Return the columns with each suspect replaced by an ordinary value."""
     changed = {name: columns[name].copy() for name in suspects}
     for name, (mask, substitute) in suspects.items():
         changed[name][mask] = substitute
