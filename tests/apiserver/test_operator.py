@@ -53,7 +53,6 @@ from support.operator.stage import (
 from support.operator.statuses import condition, has_tried_twice, in_phase, on_trial
 from support.serving.process import free_ports
 
-pytestmark = pytest.mark.timeout(600)
 GRACEFUL_SECONDS = 2.0
 EDITS = 7
 EDIT_SECONDS = 1.0

@@ -43,7 +43,6 @@ from support.models.mlflow_app import Mlflow, mlflow_in_process
 from support.operator.stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
 from support.operator.statuses import condition
 
-pytestmark = pytest.mark.timeout(600)
 OTHER = "other"
 PATH = "/apis/sluice.dev/v1alpha1/namespaces/{}/modeldeployments"
 TRACKING = {"argocd.argoproj.io/tracking-id": "models:sluice.dev/ModelDeployment"}

@@ -20,7 +20,6 @@ from support.operator.stage import BETTER, GOOD, HOME, NAMESPACE, Stage, stage_o
 from support.operator.statuses import condition, in_phase, on_trial
 from support.operator.stream_process import StreamProcess
 
-pytestmark = pytest.mark.timeout(600)
 NAME, WORKLOAD = "fraud", "fraud-stream"
 STREAM = {
     "brokers": "kafka://broker.invalid:9092",

@@ -5,7 +5,6 @@ from importlib.metadata import distribution
 
 import httpx
 import pandas as pd
-import pytest
 import sluice
 import yaml
 from playwright.sync_api import expect
@@ -17,7 +16,6 @@ from support.console.browser import check_page, open_page, visit
 from support.eventually import eventually
 from support.local.world import laptop_in
 
-pytestmark = pytest.mark.timeout(600)
 INPUTS = ["dep_delay", "distance", "hour"]
 QUEUE = "/deployments/default/late/review"
 

@@ -32,7 +32,7 @@ from support.local.simulated import wanted
 from support.messages import assert_message
 from support.models.mlflow_server import mlflow_server
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 PROJECT = """
 name: churn
 source: {path: days/*.csv}

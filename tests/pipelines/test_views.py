@@ -15,7 +15,7 @@ from sluice_pipelines.verification import make_again
 from support.cli.command_line import sluice
 from support.messages import assert_message
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 PROJECT = """
 name: orders

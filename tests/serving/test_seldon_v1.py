@@ -10,7 +10,7 @@ import subprocess
 
 import httpx
 import pytest
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.ledger.content import answers_to
 from support.messages import assert_message
 from support.models.bomb import Bomb, write_settings
@@ -19,8 +19,6 @@ from support.serving.loan_requests import one_loan
 from support.serving.process import build_image_command, free_ports
 
 pytestmark = pytest.mark.integration
-
-START_SECONDS = 240.0
 
 
 class Container:

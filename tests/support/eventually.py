@@ -6,6 +6,9 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+START_SECONDS = 360.0
+"""How long a server may take to start. In CI, it can get a tenth of a core and no bytecode."""
+
 
 def eventually(check: Callable[[], T], within: float = 60.0, every: float = 0.02) -> T:
     """Return the first truthy result of the check. An AssertionError counts as a falsy result."""

@@ -5,8 +5,8 @@ from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by
 from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_package.manifest import read_manifest
 from support.cli.printed import find_line
-from support.eventually import eventually
-from support.local.world import IMMEDIATE, NAME, START_SECONDS, laptop_in
+from support.eventually import START_SECONDS, eventually
+from support.local.world import IMMEDIATE, NAME, laptop_in
 
 
 def test_the_version_that_the_alias_moves_to_serves_and_becomes_champion(tmp_path):

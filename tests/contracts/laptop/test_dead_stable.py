@@ -5,8 +5,8 @@ import shutil
 import httpx
 import pytest
 from sluice_operator.local.supervisor import CRASH_LOOP
-from support.eventually import eventually
-from support.local.world import START_SECONDS, WATCHED_HALF, laptop_in
+from support.eventually import START_SECONDS, eventually
+from support.local.world import WATCHED_HALF, laptop_in
 
 pytestmark = pytest.mark.stress
 

@@ -8,8 +8,8 @@ import httpx
 from sluice_operator.gateway.policy import NONE_ACCEPTED
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
-from support.eventually import eventually
-from support.local.world import IMMEDIATE, START_SECONDS, Laptop
+from support.eventually import START_SECONDS, eventually
+from support.local.world import IMMEDIATE, Laptop
 from support.models.packages import loan_package
 
 HOST = "127.0.0.2"

@@ -13,8 +13,8 @@ import sluice
 from sluice.services.installation.local import control as local
 from sluice_operator.laptop.lock import lock_owner_pid
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
-from support.eventually import eventually
-from support.local.world import IMMEDIATE, START_SECONDS, Laptop, children_of, is_alive
+from support.eventually import START_SECONDS, eventually
+from support.local.world import IMMEDIATE, Laptop, children_of, is_alive
 from support.messages import assert_message
 from support.serving.process import free_ports
 

@@ -6,7 +6,7 @@ import pytest
 from sluice_client import Predictor
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.resources import SELDON_SERVER
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.local.engine_world import LOAN
 from support.models.packages import loan_package
 from support.seldon.double_engine import Driven
@@ -15,7 +15,6 @@ from support.seldon_double.double import SeldonDouble
 
 OK = 200
 CAPABILITY = "sluice"
-START_SECONDS = 90.0
 
 
 @pytest.fixture(scope="module")

@@ -80,4 +80,7 @@ def _start_fork_server(
         )
     PROCESS_RESOURCES.enter_context(server)
     PROCESS_RESOURCES.callback(server.kill)
-    return (sys.executable, "-I", "-S", str(_FOLDER / "client.py"), address)
+    command = (sys.executable, "-I", "-S", str(_FOLDER / "client.py"), address)
+    # waits for the imports, so that they do not count against the deadline of the first test
+    subprocess.run([*command, os.devnull], stdin=subprocess.DEVNULL, check=True)
+    return command

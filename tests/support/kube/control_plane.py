@@ -21,14 +21,13 @@ import httpx
 from sluice_core.local.process import Process
 from sluice_operator.local.free_ports import PortPool
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.kube.control_plane_identity import Authority, kubeconfig, signing_key
 from support.tiers import require_integration
 
 ROOT = Path(__file__).resolve().parents[3]
 KUBERNETES_MODULE = ROOT / "tools" / "node" / "modules" / "kubernetes" / "go.mod"
 PROGRAMS = ("etcd", "kube-apiserver", "kubectl")
-START_SECONDS = 60.0
 ADMIN = "admin"
 GO_SETTINGS = ("GOGC=400", "GOMAXPROCS=1")
 """More memory for less CPU: fewer collections, and no thread that spins in search of work."""

@@ -19,12 +19,11 @@ from pathlib import Path
 
 import psycopg
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.serving.process import free_ports
 from support.tiers import require_integration
 
 TOOL = Path(__file__).resolve().parents[3] / "tools" / "postgres.sh"
-START_SECONDS = 60.0
 GRACE_SECONDS = 20.0
 UNPRIVILEGED = "nobody"
 USER = "sluice"

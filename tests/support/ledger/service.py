@@ -21,10 +21,9 @@ from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import token_digest
 from sluice_ledger.server.settings import Settings
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.serving.process import free_ports
 
-START_SECONDS = 120.0
 TOKENS = {
     "serving": ["write"],
     "business": ["label"],

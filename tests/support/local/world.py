@@ -21,14 +21,12 @@ from sluice_operator.local.free_ports import PortPool
 from sluice_operator.rollout.revision import build_revision
 
 from support.cli import command_line
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.local.packages import COMMON, asking, copy_of, region_package
 from support.local.users import Users
 
 NAME = "loans"
 BIN = Path(sys.executable).parent
-START_SECONDS = 90.0
-"""The time allowed for a model server to start on a busy machine."""
 
 
 @dataclass(frozen=True)

@@ -10,11 +10,10 @@ import httpx
 import yaml
 from sluice_core.local.process import Process
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.house import ROOT
 from support.prometheus.server import (
     GRACE_SECONDS,
-    START_SECONDS,
     PrometheusServer,
     programs,
     prometheus,

@@ -14,13 +14,12 @@ import httpx
 import yaml
 from sluice_core.local.process import Process
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.kube.control_plane import node_programs
 from support.serving.process import free_ports
 from support.tiers import require_integration
 
 TOOL = Path(__file__).resolve().parents[3] / "tools" / "prometheus.sh"
-START_SECONDS = 60.0
 GRACE_SECONDS = 10.0
 
 

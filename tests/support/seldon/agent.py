@@ -19,10 +19,9 @@ import httpx
 from mlserver.grpc import dataplane_pb2
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.serving.process import build_image_command, free_ports
 
-START_SECONDS = 240.0
 KEPT = ("name", "platform", "versions", "parallel_workers", "implementation", "parameters")
 """Fields that survive when the agent rewrites the settings of a model."""
 

@@ -18,6 +18,7 @@ from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import SELDON_SERVER, Object, name_of
 
+from support.eventually import START_SECONDS
 from support.seldon_double import status
 from support.seldon_double.agent import Host, Replica
 from support.seldon_double.backend import LoadError
@@ -29,7 +30,6 @@ from support.seldon_double.release import Release
 from support.seldon_double.scheduler import Scheduler
 from support.seldon_double.secret import located
 
-START_SECONDS = 40.0
 CAPABILITIES = ("mlserver", "lightgbm", "mlflow", "python", "sklearn", "xgboost")
 """The default capabilities of a server. Its `extraCapabilities` are added."""
 

@@ -7,13 +7,12 @@ from typing import Any, Protocol
 from sluice_kube.resources import Object, name_of
 from sluice_operator.local.free_ports import PortPool
 
+from support.eventually import START_SECONDS
 from support.seldon_double.agent import Agent, Doors, Host, Replica
 from support.seldon_double.backend import Backend, LightBackend
 from support.seldon_double.envoy_table import Address
 from support.seldon_double.ml_server import MlServerProcess
 from support.seldon_double.release import Release
-
-START_SECONDS = 30.0
 
 
 class ServerAgent(Protocol):

@@ -13,13 +13,12 @@ from sluice_operator.local.envoy_admin import parse_clusters
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
 from sluice_operator.local.watched_file import write_watched_json
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.seldon_double import envoy_table
 from support.seldon_double.envoy_table import ADMIN, DATA, MIRROR, Address, Addresses
 from support.seldon_double.release import Release
 from support.seldon_double.scheduler import Route
 
-START_SECONDS = 30.0
 IN_FORCE_SECONDS = 0.5
 EVERYWHERE = "0.0.0.0"
 """For a Pod, which has an address of its own."""

@@ -11,11 +11,11 @@ import aiohttp
 from sluice_core.local.process import Process
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
 
+from support.eventually import START_SECONDS
 from support.seldon_double.backend import Answer, LoadError, Request
 
 PYTHON = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "python"
 SETTINGS = "model-settings.json"
-START_SECONDS = 60.0
 OK = 200
 
 Fetch = Callable[[str, Path], Awaitable[None]]

@@ -7,20 +7,19 @@ import shlex
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
 import httpx
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.forking.interpreters import WORKSPACE_PYTHON, asgi_python, serving_python
 
 MLSERVER = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "mlserver"
 DOCKERFILE = MLSERVER.parents[2] / "Dockerfile"
-START_SECONDS = 60.0
 
 
 def build_image_command(models: Path) -> list[str]:
@@ -137,19 +136,22 @@ class Server:
 
     def wait_ready(self) -> Self:
         """Wait until the model serves requests."""
-        eventually(self._alive_and_ready, within=START_SECONDS)
+        self._wait_for(lambda: self.status("/v2/models/loans/ready") == httpx.codes.OK)
         return self
-
-    def _alive_and_ready(self) -> bool:
-        assert self.process.poll() is None, f"the server ended:\n{self.log[-3000:]}"
-        return self.status("/v2/models/loans/ready") == httpx.codes.OK
 
     def wait_refused(self) -> str:
         """Wait until the package is rejected, and return the server's reason."""
-        return eventually(self._refusal, within=START_SECONDS)
+        return self._wait_for(self._refusal)
+
+    def _wait_for(self, check: Callable[[], Any]) -> Any:
+        """Return the first truthy result. Fail with the log if the process ends or time is up."""
+        with suppress(AssertionError):
+            eventually(lambda: self.process.poll() is not None or check(), within=START_SECONDS)
+        result = check()
+        assert result, f"exit status: {self.process.poll()}; log:\n{self.log[-3000:]}"
+        return result
 
     def _refusal(self) -> str:
-        assert self.process.poll() is None, f"the server ended:\n{self.log[-3000:]}"
         if self.status("/v2/models/loans") != httpx.codes.OK:
             return ""
         document = self.client.get("/v2/models/loans").json()

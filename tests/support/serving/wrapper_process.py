@@ -15,14 +15,13 @@ import grpc
 import httpx
 from seldon_core.proto import prediction_pb2_grpc
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.serving.process import free_ports
 
 ROOT = Path(__file__).parents[3]
 SERVE = ROOT / "packages" / "serving-v1" / ".venv" / "bin" / "sluice-serve-v1"
 WORKER_PYTHON = ROOT / "packages" / "serving" / ".venv" / "bin" / "python"
 TRAINING_PYTHON = ROOT / ".venv" / "bin" / "python"
-START_SECONDS = 240.0
 
 
 def made_by(python: Path, code: str) -> Any:

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 from sluice_core.local.process import Process, last_error_line
 
-from support.eventually import eventually
+from support.eventually import START_SECONDS, eventually
 from support.resources import PROCESS_RESOURCES
 from support.serving.process import free_ports
 from support.spark.install import find_java, find_spark
@@ -20,7 +20,6 @@ from support.tiers import require_integration
 
 HOST = "127.0.0.1"
 WORKERS = ("worker-1", "worker-2")
-START_SECONDS = 240
 QUICK_JAVA = (
     "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xverify:none"
     " -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=512m -Xmn256m -XX:+UseTransparentHugePages"
