@@ -326,7 +326,9 @@ def get_baseline(gate: str) -> str:
 
 
 def with_baseline(gate: str, state: GateState) -> GateState:
-    """Return a copy of a gate's state whose messages name its baseline. Use it only for display."""
+    """Return a gate's state with messages that name its baseline. Use it only for display."""
+    if not gate.endswith(VS_ANCHOR):
+        return state
     return replace(state, test=replace(state.test, baseline=get_baseline(gate)))
 
 
