@@ -17,6 +17,8 @@ from sluice_package.extraction import Expression, PredictionReader, count_rows
 from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from sluice_package.segments import read_segments
+from sluice_serving.errors import SettingsError
+from sluice_serving.relay.credentials import read_credentials
 from support.serving.relay import ScriptedServer, respond
 
 URL, ROW = "http://old.invalid/v1/models/m:predict", {"age": 30, "town": "a"}
@@ -211,6 +213,63 @@ def test_a_secret_with_a_byte_order_mark_is_read_as_the_relay_reads_it(tmp_path)
     for key, value in keys.items():
         (folder / key).write_text(value, "utf-8-sig")
     assert read_secret(Target(home=tmp_path), "api", ["http://churn.invalid"]) == keys
+
+
+def write_secret(url, token, headers):
+    (folder := Path("my home/secrets/key")).mkdir(parents=True)
+    for key, value in {"HOSTS": url, "TOKEN": token, "HEADERS": headers}.items():
+        (folder / f"SLUICE_RELAY_{key}").write_text(value, "utf-8")
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("token", "headers"),
+    [
+        ("", "Host: hunter2"),
+        ("", "X-Key: hunter2\ncontent-LENGTH: 1"),
+        ("", "Transfer-Encoding: chunked"),
+        ("hunter2", "X-Key: "),
+        ("", "X-Key: hunter2\fX-Other: 1"),
+        ("", "X-Key: hunter2é"),
+        ("hunter2\nX-Key: 1", ""),
+        (" \n", ""),
+    ],
+)
+def test_a_secret_that_the_relay_refuses_is_not_accepted_or_stored(
+    draft, monkeypatch, token, headers
+):
+    monkeypatch.setenv("SLUICE_RELAY_TOKEN", token)
+    monkeypatch.setenv("SLUICE_RELAY_HEADERS", headers)
+    with pytest.raises(sluice.InvalidInputError, match="SLUICE_RELAY_TOKEN") as variables:
+        draft(secret="key", **AMOUNT)
+    assert not Path("my home/secrets").exists()
+    folder = write_secret("old.invalid", token, headers)
+    with pytest.raises(sluice.InvalidInputError, match="SLUICE_RELAY_TOKEN") as files:
+        draft(secret="key", **AMOUNT)
+    with pytest.raises(SettingsError, match="SLUICE_RELAY_TOKEN") as relay:
+        read_credentials(folder, URL)
+    assert not any("hunter2" in str(one.value) for one in (variables, files, relay))
+
+
+@pytest.mark.parametrize(
+    ("token", "headers", "expected"),
+    [
+        ("", "X.Key:\ta b\r\n\nX-Host: c\n", {"x.key": "a b", "x-host": "c"}),
+        ("a", "Authorization: Basic b", {"authorization": "Basic b"}),
+        ("a\n", "", {"authorization": "Bearer a"}),
+    ],
+)
+def test_the_probe_sends_the_same_credentials_as_the_relay(draft, token, headers, expected):
+    with ScriptedServer() as server:
+        server.script = respond(b"1")
+        folder = write_secret(server.url, token, headers)
+        draft(url=server.url, response=None, secret="key", **AMOUNT)
+    (request,) = server.received
+    assert {name: request.headers[name] for name in {"authorization", *expected}} == (
+        {"authorization": None} | expected
+    )
+    relayed = read_credentials(folder, server.url).headers
+    assert {name.decode(): value.decode() for name, value in relayed.items()} == expected
 
 
 def test_a_plan_recommends_nothing_that_needs_a_package(draft, client):

@@ -1,18 +1,12 @@
 """Reads the files of the Secret with which the relay authenticates to its server."""
 
-import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from sluice_base.allowlist import format_host, is_url_listed
+from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 
 from sluice_serving.errors import SettingsError
-
-HOSTS, TOKEN, HEADERS = "SLUICE_RELAY_HOSTS", "SLUICE_RELAY_TOKEN", "SLUICE_RELAY_HEADERS"
-AUTHORITY = "ca.crt"
-_HEADER = re.compile(
-    r"(?!(?i:host|content-length|transfer-encoding):)([\w.-]+):\s*([ -~]+)", re.ASCII
-)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -40,16 +34,9 @@ def read_credentials(folder: Path, url: str) -> Credentials:
         raise _refuse(folder, f"is missing, or its key {HOSTS} does not list {format_host(url)}")
     if not (token or lines or authority):
         raise _refuse(folder, f"has none of the keys {TOKEN}, {HEADERS} and {AUTHORITY}")
-    headers = {}
-    for line in filter(str.strip, [token and f"authorization: Bearer {token}", *lines.split("\n")]):
-        if not (found := _HEADER.fullmatch(line.strip())):
-            raise _refuse(
-                folder,
-                f"has an invalid header; {TOKEN} must be one line of ASCII, and {HEADERS} needs"
-                " lines of `Name: value` that do not set the host or the body's length",
-            )
-        headers[found[1].lower().encode()] = found[2].encode()
-    return Credentials(headers, authority)
+    if (headers := parse_headers(token, lines)) is None:
+        raise _refuse(folder, f"has an invalid header; {HEADER_RULE}")
+    return Credentials({name.encode(): one.encode() for name, one in headers.items()}, authority)
 
 
 def _read_key(folder: Path, key: str) -> str:

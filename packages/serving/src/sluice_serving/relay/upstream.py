@@ -14,13 +14,14 @@ from typing import NamedTuple, TypeAlias, cast
 from urllib.parse import urlsplit
 
 import httptools
+from sluice_base.relay_secret import AUTHORITY
 from typing_extensions import override
 
 from sluice_serving.errors import ServingError, SettingsError
 from sluice_serving.http_body import MAX_SMALL_BYTES
 from sluice_serving.limits import BODY_BYTES, read_body_limit
 from sluice_serving.memory_budget import Share
-from sluice_serving.relay.credentials import AUTHORITY, Credentials
+from sluice_serving.relay.credentials import Credentials
 
 IDLE_SECONDS = 0.75
 """Far below the idle timeouts of servers (gunicorn: 2 s), so none closes as a request arrives."""

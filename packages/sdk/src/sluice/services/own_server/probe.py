@@ -13,6 +13,7 @@ from typing import Any, Final
 import httpx
 from sluice_base.allowlist import format_host, is_url_listed
 from sluice_base.network import find_proxy, load_authorities
+from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 from sluice_base.text import Option, Text
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ExternalError
@@ -23,9 +24,6 @@ from sluice.services.messages.notices import inform
 
 TIMEOUT_SECONDS = 15.0
 MAX_BYTES: Final = 8 << 20
-_HOSTS, _TOKEN, _HEADERS = (f"SLUICE_RELAY_{key}" for key in ("HOSTS", "TOKEN", "HEADERS"))
-_AUTHORITY: Final = "ca.crt"
-_HEADER: Final = re.compile(r"([\w-]+): *([ -~]*)", re.ASCII)
 _EXCERPT: Final = 300
 _OFFLINE: Final = Text(
     "start the server, or if this machine cannot reach it, pass a saved response with {--response}"
@@ -49,29 +47,39 @@ def read_body(given: Any, flag: str) -> Any:
 
 
 def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str]:
-    """Return the keys of a local Secret, or else the environment variables with their names."""
+    """Return the keys of a local Secret, or else the environment variables with their names.
+
+    Raises:
+        SpecError: The relay would refuse the Secret.
+    """
     folder = choose_installation(target).locate_file(f"secrets/{name}")
     if folder is None or not folder.is_dir():
-        keys = {key: os.environ[key] for key in (_TOKEN, _HEADERS) if os.environ.get(key)}
-        if folder and not keys:
+        keys = {key: os.environ[key] for key in (TOKEN, HEADERS) if os.environ.get(key)}
+        if not _build_headers(keys) and folder:
             raise SpecError(
                 f"{folder} does not exist",
-                hint=f"set {_TOKEN} or {_HEADERS} to create it",
+                hint=f"set {TOKEN} or {HEADERS} to create it",
                 code="MissingSecret",
             )
-        return keys | {_HOSTS: ",".join(dict.fromkeys(map(format_host, urls)))}
+        return keys | {HOSTS: ",".join(dict.fromkeys(map(format_host, urls)))}
     keys = {
         one.name: one.read_text("utf-8-sig", errors="replace")
         for one in folder.iterdir()
         if one.is_file()
     }
     for url in urls:
-        if not is_url_listed(url, keys.get(_HOSTS, "").replace(",", " ").split()):
+        if not is_url_listed(url, keys.get(HOSTS, "").replace(",", " ").split()):
             raise SpecError(
                 f"the Secret {name} is not for {format_host(url)}",
-                hint=f"add that to {folder / _HOSTS}",
+                hint=f"add that to {folder / HOSTS}",
                 code="MissingSecret",
             )
+    if not (_build_headers(keys) or keys.get(AUTHORITY, "").strip()):
+        raise SpecError(
+            f"the Secret {name} has no credentials",
+            hint=f"write them to the file {TOKEN}, {HEADERS} or {AUTHORITY} in {folder}",
+            code="MissingSecret",
+        )
     return keys
 
 
@@ -79,7 +87,7 @@ def save_secret(target: Target, name: str, keys: Mapping[str, str]) -> None:
     """Create a local Secret unless it exists. For a cluster, report what it must contain."""
     folder = choose_installation(target).locate_file(f"secrets/{name}")
     if folder is None:
-        inform(f"the Secret {name} needs {_HOSTS}={keys[_HOSTS]}, and {_TOKEN} or {_HEADERS}")
+        inform(f"the Secret {name} needs {HOSTS}={keys[HOSTS]}, and {TOKEN} or {HEADERS}")
     elif not folder.is_dir():
         choose_installation(target).create()
         folder.mkdir(mode=0o700, parents=True)
@@ -99,7 +107,7 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
     headers = _build_headers(secret)
     try:
         with ThreadPoolExecutor(1) as pool:  # a notebook's thread has an event loop already
-            post = _post(url, request, headers, secret.get(_AUTHORITY))
+            post = _post(url, request, headers, secret.get(AUTHORITY))
             response, body = pool.submit(asyncio.run, post).result()
     except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
         late = f"no complete response within {TIMEOUT_SECONDS:g} seconds"
@@ -112,7 +120,7 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
         problem = f"a redirect to {response.headers.get('location', '').partition('?')[0]!r}"
         hint = Text("Sluice follows no redirects, so pass the final URL")
     elif response.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
-        hint = Text("set {} or {}, and pass {--secret NAME}", _TOKEN, _HEADERS)
+        hint = Text("set {} or {}, and pass {--secret NAME}", TOKEN, HEADERS)
         hint = Text("check the credentials of {--secret}") if headers else hint
     elif response.is_success:
         try:
@@ -128,16 +136,12 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
 
 
 def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
-    lines = secret.get(_HEADERS, "").splitlines()
-    lines += [f"Authorization: Bearer {secret[_TOKEN].strip()}"] if _TOKEN in secret else []
-    found = [_HEADER.fullmatch(line.strip()) for line in lines if line.strip()]
-    if not all(found):
+    headers = parse_headers(secret.get(TOKEN, ""), secret.get(HEADERS, ""))
+    if headers is None:
         raise SpecError(
-            "the credentials are not valid HTTP headers",
-            hint=f"put one token in {_TOKEN}, or lines of `Name: value` in {_HEADERS}",
-            code="InvalidToken",
+            "the credentials are not valid HTTP headers", hint=HEADER_RULE, code="InvalidToken"
         )
-    return {one[1].lower(): one[2] for one in found if one}
+    return headers
 
 
 async def _post(
