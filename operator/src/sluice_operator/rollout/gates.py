@@ -224,7 +224,7 @@ def find_time_limit(spec: Spec, analysis: AnalysisStep) -> timedelta:
 def format_unproven(status: Status, names: Iterable[str]) -> str:
     """List the gates, each with anything that prevents it from reaching a verdict."""
     gates = tuple(names)
-    states = [status.gates.get(name) for name in gates]
+    states = [(one := status.gates.get(name)) and with_baseline(name, one) for name in gates]
     reasons = tuple(describe_mismatch(one.test, one.evidence) if one else "" for one in states)
     hints = (reason or _hint_evidence(one) for reason, one in zip(reasons, states, strict=True))
     groups = groupby(zip(gates, hints, strict=True), key=itemgetter(1))

@@ -24,6 +24,7 @@ from sluice_operator.rollout.gates import (
     find_unproven,
     get_gate_state,
     get_verdict,
+    with_baseline,
 )
 from sluice_operator.rollout.objective import DETECT
 from sluice_operator.rollout.segment_columns import supports_segments
@@ -53,7 +54,7 @@ def assess_quality(
         return Message("QualityTradeOff", format_concerns(status.gates, concerns))
     states = {gate.name: get_gate_state(gate, status) for gate in _select_main(gates, status)}
     bases = {name: " in a backtest" * one.rests_on_backtest for name, one in states.items()}
-    states = {name: state.deciding for name, state in states.items()}
+    states = {name: with_baseline(name, state.deciding) for name, state in states.items()}
     verdicts = {name: state.evidence.verdict for name, state in states.items()}
     is_unread = comparison is not None and bool(comparison.unknown) and not comparison.task
     lacks_columns = is_unread and any(

@@ -1,18 +1,28 @@
 """Batches compare a candidate with the anchor, and cannot satisfy gates on requests."""
 
+import json
 from dataclasses import replace
 
 import numpy as np
+import pytest
 from pydantic import TypeAdapter
+from sluice.services.history.explain import explain_decision, format_decision, select_decisions
+from sluice.services.history.outcome import describe_proven_safety
+from sluice.services.history.source import ReplayedAttempt
+from sluice.services.rollout_page.charts import find_unit
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.hypotheses import describe_harm
-from sluice_core.api.v1alpha1 import Spec
+from sluice.services.rollouts.verdict_wording import describe_verdicts
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.tally import Unpaired
 from sluice_core.types import ActionVerb, Window
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.judge.update import problem_of
 from sluice_operator.rollout.batches import describe_missing_requests
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.gates import with_baseline
+from sluice_operator.rollout.gates import format_unproven, with_baseline
+from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState
 from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import ACCURACY, HOUR, MANY_CLASSES, build_pairs, delay, shadow_policy
@@ -82,6 +92,47 @@ def test_a_gate_line_about_the_anchor_keeps_a_segment_that_contains_stable():
     gate = {"name": "quality-vs-anchor", "metric": "Accuracy", "verdict": "Harm"}
     line = describe_gate(gate | {"segments": [segment | {"candidate": 0.8, "stable": 0.9}]})
     assert line.text.endswith("for stable_id=unstable: 80.0% vs 90.0% for the anchor")
+
+
+def test_the_explanation_of_an_anchor_gate_names_the_anchor():
+    rollout, _ = with_anchor()
+    status, name = release(rollout, losing(0), losing(4)), "quality-vs-anchor"
+    one = next(one for one in rollout.passes if one.decision.status.pause)
+    replayed = ReplayedDecision(
+        spec=one.spec, before=one.before, seen=one.seen, decision=one.decision, equal=True
+    )
+    record = ReplayedAttempt(name="model", attempt=status.attempt, replay=[replayed], sources={})
+    (decision,) = select_decisions(record, "1")
+    shown = explain_decision(record, decision)
+    gates = {gate["name"]: json.dumps(gate) for gate in shown["gates"]}
+    assert "stable" in gates["quality"]
+    assert "anchor" not in gates["quality"]
+    for text in (
+        gates[name],
+        format_decision(record, decision)[1].partition(f"  gate {name}:")[2].split("what if")[0],
+        next(text for text in shown["otherwise"] if name in text),
+        describe_proven_safety(one.spec.gate(name), status.gates[name]),
+    ):
+        assert "the anchor" in text
+        assert "stable" not in text
+
+
+def test_a_wait_for_an_anchor_gate_names_the_anchor():
+    rollout, _ = with_anchor()
+    status, name = release(rollout, losing(0), losing(2)), "quality-vs-anchor"
+    state = status.gates[name]
+    evidence = replace(state.evidence, unpaired=Unpaired.DIFFERENT_IDS)
+    status = replace(status, gates={name: replace(state, evidence=evidence)})
+    assert "the anchor and the shadow" in format_unproven(status, [name])
+
+
+@pytest.mark.parametrize("metric", sorted(TALLY_METRICS))
+def test_the_hypotheses_and_the_chart_of_an_anchor_gate_do_not_name_stable(metric):
+    costs = {"costs": {"falsePositive": 1, "falseNegative": 5}} if metric == "Cost" else {}
+    gate = Gate(name="a-vs-anchor", metric=metric, comparison="Paired", margin=0.02, **costs)
+    for margin in (0.0, 0.02):
+        copy = gate.model_copy(update={"margin": margin, "tolerance": margin})
+        assert "stable" not in describe_verdicts(copy) + find_unit(copy).title
 
 
 def test_the_name_of_the_baseline_is_not_stored():

@@ -17,6 +17,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import Arm, CategoryCounts, Window
 from sluice_operator.judge.pairs.table import LOSSES
 from sluice_operator.rollout.decide import Decision, decide
+from sluice_operator.rollout.gates import get_baseline
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import Status
 
@@ -67,10 +68,10 @@ def _movable_counts(
 ) -> list[tuple[_Move, _Nouns]]:
     """Return the counts that can be changed, each with its names."""
     if window.tally is not None:
-        return [(_move_tally, _LOST)] if gate.metric is Metric.ACCURACY else []
+        return [(_move_tally, _lost_nouns(gate))] if gate.metric is Metric.ACCURACY else []
     if window.pairs is not None:
         shift = gate.metric is Metric.PREDICTION_SHIFT
-        return [(_move_pairs, _DIFFERENT if shift else _LOST)]
+        return [(_move_pairs, _DIFFERENT if shift else _lost_nouns(gate))]
     table = window.table
     if table is None:
         return [(_move_bad_answers, ("bad response", "bad responses"))]
@@ -86,14 +87,15 @@ def _movable_counts(
     ]
 
 
-_LOST = (
-    "request that only stable predicted correctly",
-    "requests that only stable predicted correctly",
-)
 _DIFFERENT = (
     "request on which the candidate and stable disagreed",
     "requests on which the candidate and stable disagreed",
 )
+
+
+def _lost_nouns(gate: Gate) -> _Nouns:
+    clause = f"that only {get_baseline(gate.name)} predicted correctly"
+    return (f"request {clause}", f"requests {clause}")
 
 
 def _slow_answer_nouns(edge: str) -> _Nouns:

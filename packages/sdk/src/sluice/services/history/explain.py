@@ -22,6 +22,7 @@ from sluice_operator.judge.verdict import estimate_effect, find_warning
 from sluice_operator.message import get_code
 from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.decide import RULES
+from sluice_operator.rollout.gates import with_baseline
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.rules import NAMES_IN_JSON
@@ -176,7 +177,7 @@ def _gate_to_dict(
     question: GateQuery,
     window: Window,
 ) -> dict[str, Any]:
-    state = replayed.decision.status.gates[gate.name]
+    state = with_baseline(gate.name, replayed.decision.status.gates[gate.name])
     basis, state = {"fromBacktest": True} if state.rests_on_backtest else {}, state.deciding
     evidence, effect = state.evidence, estimate_effect(state.test, state.evidence)
     return {
@@ -245,7 +246,7 @@ def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator
         yield f"  {_show(replayed, status.shown_phase)}: {status.message}"
     yield from () if status.is_external else _describe_rule(replayed)
     for _, gate, question, window in list_questions(replayed):
-        state = replayed.decision.status.gates[gate.name]
+        state = with_baseline(gate.name, replayed.decision.status.gates[gate.name])
         yield f"  gate {gate.name}: {format_question(gate, question)}"
         if source := record.sources.get(gate.name):
             yield f"    query: {source}"

@@ -21,7 +21,12 @@ from sluice_operator.judge.segment_findings import (
 from sluice_operator.judge.verdict import summarize
 from sluice_operator.message import get_code
 from sluice_operator.rollout.follow_up import OVERTURNED
-from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_verdict
+from sluice_operator.rollout.gates import (
+    find_enforced_gates,
+    find_harmful_gate,
+    get_verdict,
+    with_baseline,
+)
 from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
@@ -139,7 +144,7 @@ def describe_proven_harm(gate: Gate, state: GateState, *, is_brief: bool = False
 
 def describe_proven_safety(gate: Gate, state: GateState) -> str:
     """Return the proven limit with the measurement, which can be far better than the limit."""
-    state = state.deciding
+    state = with_baseline(gate.name, state.deciding)
     return f"{describe_goal(gate, state)}. Measured {summarize(state.test, state.evidence)}"
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from sluice_core.api.metric import METRICS, PAIRED_ONLY, RATIO_BY_CONSTANT
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
-from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.gates import build_hypotheses, get_baseline
 from sluice_ui.charts import Band, Chart, Line, Rule
 from sluice_ui.formats import capitalize, format_evidence, format_number, format_percent
 
@@ -53,9 +53,9 @@ def find_unit(gate: Gate) -> Unit:
         title = "Predictions that differ from stable's"
         return Unit(title=title, format=format_percent, no_change=0, margins=(margin,))
     in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
-    sign = 1 if is_error else -1
+    sign, change = (1, "Change in mean error from") if is_error else (-1, "Accuracy gain over")
     return Unit(
-        title="Change in mean error from stable" if is_error else "Accuracy gain over stable",
+        title=f"{change} {get_baseline(gate.name)}",
         format="{:+.3g}".format if in_target else _format_change,
         no_change=0,
         margins=(sign * margin,),
@@ -65,13 +65,13 @@ def find_unit(gate: Gate) -> Unit:
 
 def _find_paired_unit(gate: Gate) -> Unit:
     margin, tolerance = gate.margin, build_hypotheses(gate).tolerance
-    title = f"Change in {METRICS[gate.metric].noun} from stable"
+    title = f"Change in {METRICS[gate.metric].noun} from {get_baseline(gate.name)}"
     change = Unit(title=title, format=_format_change, no_change=0, margins=(margin,))
     match gate.metric:
         case Metric.DETECTION | Metric.CLASS_RECALL:
             scope = " of the class nearest to harm" if gate.metric is Metric.CLASS_RECALL else ""
             return Unit(
-                title=f"Recall{scope}, relative to stable",
+                title=f"Recall{scope}, relative to {get_baseline(gate.name)}",
                 format=_format_ratio,
                 no_change=1,
                 margins=(1 - margin,),

@@ -12,7 +12,7 @@ from sluice_operator.judge.pairs.findings import list_pair_figures
 from sluice_operator.judge.pairs.measure import Figure
 from sluice_operator.judge.segment_findings import format_limit
 from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
-from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.gates import build_hypotheses, get_baseline
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState
 from sluice_ui.charts import Chart, Rule
@@ -80,6 +80,11 @@ class GateTile:
     chart: Chart | None = None
     more_charts: Sequence[Chart] = ()
     segments: Sequence[SegmentTile] = ()
+
+    @property
+    def baseline(self) -> str:
+        """The label of the model that the gate compares the candidate with."""
+        return get_baseline(self.status["name"]).removeprefix("the ")
 
     @property
     def is_deciding(self) -> bool:
@@ -223,7 +228,8 @@ def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
 
 def _explain_estimate(gate: Gate, state: GateState, shown: Plain) -> str:
     if state.evidence.paired and state.evidence.paired.tally.matches_flags:
-        return "Stable's threshold is moved here, so that both models flag as many rows."
+        baseline = get_baseline(gate.name).capitalize()
+        return f"{baseline}'s threshold is moved here, so that both models flag as many rows."
     wait = shown.get("wait", {})
     if wait.get("progress", 0) >= 1 and wait["samples"] < wait["minSamples"]:
         return "Good bounds are not enough: the step also needs its minimum number of samples."

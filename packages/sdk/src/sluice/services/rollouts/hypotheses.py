@@ -32,21 +32,21 @@ def describe_harm(gate: Gate, *, is_brief: bool = False) -> str:
 
 def describe_safety(gate: Gate) -> str:
     """Return what a Safe verdict proves, as the predicate of a sentence about the candidate."""
-    within = _describe(gate, "less", gate.margin)
+    within, baseline = _describe(gate, "less", gate.margin), get_baseline(gate.name)
     match gate.metric:
         case Metric.DETECTION:
+            recall = within if gate.margin else f"has a higher recall than {baseline}"
             return (
-                f"{within if gate.margin else 'has a higher recall than stable'}, and flags less"
-                f" than {compute_flag_limits(gate.margin).safe:g} times as many rows, or"
-                " proportionally more with a higher recall"
+                f"{recall}, and flags less than {compute_flag_limits(gate.margin).safe:g} times as"
+                " many rows, or proportionally more with a higher recall"
             )
         case Metric.PREDICTED_TOTAL:
-            return f"{within}, or adds less than that to stable's distance from the true total"
+            return f"{within}, or adds less than that to {baseline}'s distance from the true total"
         case Metric.CLASS_RECALL:
             return within
         case _:
             is_strict = gate.comparison is Comparison.PAIRED and not gate.margin
-            return "is better than stable on the same requests" if is_strict else within
+            return f"is better than {baseline} on the same requests" if is_strict else within
 
 
 def describe_trade_off(gate: Gate) -> str:
@@ -95,16 +95,17 @@ def describe_segment_limits(gate: Gate) -> str:
 
 
 def _describe_any_difference(gate: Gate) -> str:
+    baseline = get_baseline(gate.name)
     other = {
         Metric.SAMPLE_RATIO: "does not receive its configured share of requests",
         Metric.LABEL_COVERAGE: "gets labels more or less often than stable",
         Metric.BUSINESS_KPI: "has a lower business metric than stable",
-        Metric.MEAN_ABSOLUTE_ERROR: "has a higher mean error than stable",
+        Metric.MEAN_ABSOLUTE_ERROR: f"has a higher mean error than {baseline}",
         Metric.REJECTION_RATE: "rejects more requests than stable",
     }
     if gate.positive is not None:
-        return f"misses the class {gate.positive!r} more often than stable"
-    return other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
+        return f"misses the class {gate.positive!r} more often than {baseline}"
+    return other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than {baseline}"
 
 
 def _describe(gate: Gate, side: str, limit: float) -> str:

@@ -2,6 +2,7 @@
 
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.v1alpha1 import Gate, Metric
+from sluice_operator.rollout.gates import get_baseline
 from sluice_operator.rollout.status import GateState
 
 from sluice.services.rollouts.hypotheses import describe_harm, describe_safety, describe_trade_off
@@ -22,4 +23,5 @@ def describe_goal(gate: Gate, state: GateState) -> str:
     """Return what Safe proves, which changes when a user accepts a detector's trade-off."""
     if not (state.evidence.paired and state.evidence.paired.tally.matches_flags):
         return describe_safety(gate)
-    return f"loses less than {100 * gate.margin:g}% of stable's recall if both flag as many rows"
+    recall = f"{get_baseline(gate.name)}'s recall"
+    return f"loses less than {100 * gate.margin:g}% of {recall} if both flag as many rows"
