@@ -101,10 +101,19 @@ class AuditQuestions(ClientBase):
         limit: int | None = None,
     ) -> "list[AuditEntry]":
         """Return the matching entries in the order of the log, or only the last `limit`."""
-        from sluice.services.audit_trail.questions import read_entries
+        from sluice.services.audit_trail.questions import EntryFilter, read_entries
+        from sluice.services.audit_trail.times import parse_range
 
-        source = self._find_audit_source()
-        return read_entries(source, deployment, to_names(kinds), model, since, until, limit)
+        start, end = parse_range(since, until)
+        wanted = EntryFilter(
+            name=deployment or "",
+            kinds=to_names(kinds),
+            model=model or "",
+            since=start,
+            until=end,
+            limit=limit or 0,
+        )
+        return read_entries(self._find_audit_source(), wanted)
 
     @public
     def export_dossier(

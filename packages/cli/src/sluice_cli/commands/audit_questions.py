@@ -196,12 +196,15 @@ def show_log(  # noqa: PLR0913 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the entries of the audit log."""
-    from sluice.services.audit_trail.questions import read_entries
+    from sluice.services.audit_trail.questions import EntryFilter, read_entries
+    from sluice.services.audit_trail.times import parse_range
 
     session = _open(target, ledger, workspace, timezone, output)
-    source, zone = session.source, session.words.zone
-    entries = read_entries(source, deployment, kind or (), model, since, until, limit, zone)
-    session.print_entries(entries, limit)
+    start, end = parse_range(since, until, session.words.zone)
+    wanted = EntryFilter(
+        name=deployment or "", kinds=kind or (), model=model, since=start, until=end, limit=limit
+    )
+    session.print_entries(read_entries(session.source, wanted), limit)
 
 
 @app.command()

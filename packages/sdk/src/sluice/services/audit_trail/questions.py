@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime
 from typing import Any
 
 from pydantic_core import to_jsonable_python
@@ -27,7 +27,7 @@ from sluice.services.audit_trail.results import (
     ServingHistory,
     TracedPrediction,
 )
-from sluice.services.audit_trail.times import Moment, Period, format_time, parse_range
+from sluice.services.audit_trail.times import Period, format_time
 from sluice.services.audit_trail.trail import (
     DECISION_PENDING,
     AuditSource,
@@ -154,25 +154,12 @@ def list_exceptions(
         return ExceptionList(exceptions=tuple(within), gaps=tuple(trail.list_gaps(since, until)))
 
 
-def read_entries(
-    source: AuditSource,
-    name: str | None,
-    kinds: Sequence[str],
-    model: str | None,
-    since: Moment | None,
-    until: Moment | None,
-    limit: int | None,
-    zone: tzinfo | None = None,
-) -> list[AuditEntry]:
-    """Return the matching entries in the order of the log. See `EntryFilter` for the arguments.
+def read_entries(source: AuditSource, wanted: EntryFilter) -> list[AuditEntry]:
+    """Return the matching entries in the order of the log.
 
     Raises:
-        InvalidInputError: A kind is unknown, or a time is invalid.
+        InvalidInputError: A kind is unknown.
     """
-    start, end = parse_range(since, until, zone)
-    wanted = EntryFilter(
-        name=name or "", kinds=kinds, model=model or "", since=start, until=end, limit=limit or 0
-    )
     with open_trail(source) as trail:
         return trail.read(build_query(trail, wanted))[::-1]
 
