@@ -60,11 +60,13 @@ class Stages(Models):
             key: The private key. Defaults to `SLUICE_SIGNING_KEY`.
             signature: A signature from `model_signing sign key` to store instead.
         """
+        from sluice.services.installation.registry_access import open_registry
         from sluice.services.packages.signing import sign_model
 
         with translate_errors(_ARGUMENTS):
             found, files = self._locate_model(model), (to_path(key), to_path(signature))
-            return sign_model(found.model, found.place, found.workspace, "", *files)
+            with open_registry(found.place, found.workspace) as registry:
+                return sign_model(found.model, registry, *files)
 
     @public
     def bill_of_materials(self, model: ModelReference) -> dict[str, Any]:

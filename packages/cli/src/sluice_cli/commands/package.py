@@ -222,11 +222,13 @@ def sign_package(
     _require_registered(target, model)
     from dataclasses import asdict
 
+    from sluice.services.installation.registry_access import open_registry
     from sluice.services.packages.signing import sign_model
 
     from sluice_cli.output import print_result
 
-    done = sign_model(model, target, workspace, registry, key, signature)
+    with open_registry(target, workspace, registry) as opened:
+        done = sign_model(model, opened, key, signature)
     lines = f"{done.model}: signed, {done.digest}", f"signature: {done.location}"
     print_result(asdict(done), lines, output)
 

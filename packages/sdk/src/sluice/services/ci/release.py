@@ -45,7 +45,7 @@ def release_model(file: Path, workspace: Path, target: Target) -> Release:
         if is_copy:  # the key must not vouch for a package that another run has built
             inform(f"{name} is the same model as the champion, so it is not signed again")
         elif has_key:
-            sign_model(model.uri, Target(), workspace, None)
+            sign_model(model.uri, own)
     request = DeployRequest(model=model, name=name, has_labels=True, policy={})
     _, deployed = deploy_model(target, workspace, request)
     signed = has_key and not is_copy

@@ -18,8 +18,6 @@ from sluice_core.signing.package import verify_signature
 
 from sluice.services.approvals.attestations import open_stored
 from sluice.services.installation.registry import Registry
-from sluice.services.installation.registry_access import open_registry
-from sluice.services.installation.target import Target
 from sluice.services.messages.usage import check_usage
 from sluice.services.packages.keys import read_public_key
 
@@ -40,22 +38,16 @@ class PackageSignature:
 
 
 def sign_model(
-    model: str,
-    target: Target,
-    workspace: Path,
-    registry: str | None = "",
-    key: Path | None = None,
-    signature: Path | None = None,
+    model: str, registry: Registry, key: Path | None = None, signature: Path | None = None
 ) -> PackageSignature:
     """Verify a package and sign it, or store a signature that another tool has made."""
-    with open_registry(target, workspace, registry) as opened:
-        check_usage({Text("use either {--key} or {--signature}, not both"): key and signature})
-        signer = _read_text(signature) if signature else _choose_key(key)
-        with open_stored(model, opened) as stored:
-            digest = stored.package.digest
-            text = signer if isinstance(signer, str) else sign_package(stored.package, signer)
-            location = write_signature(stored.source, opened.uri, digest, text)
-            return PackageSignature(model=stored.uri, digest=digest, location=location)
+    check_usage({Text("use either {--key} or {--signature}, not both"): key and signature})
+    signer = _read_text(signature) if signature else _choose_key(key)
+    with open_stored(model, registry) as stored:
+        digest = stored.package.digest
+        text = signer if isinstance(signer, str) else sign_package(stored.package, signer)
+        location = write_signature(stored.source, registry.uri, digest, text)
+        return PackageSignature(model=stored.uri, digest=digest, location=location)
 
 
 def find_signature_problem(model: str, registry: Registry, digest: str, key: Path) -> str | None:
