@@ -1,20 +1,188 @@
-"""The request size limit for gRPC."""
+"""Limits the size of gRPC messages, and the memory that concurrent inference calls use.
 
-from mlserver.grpc.server import GRPCServer
+gRPC reveals the length of a message only after receiving all of it, and cannot pause a read. Only a
+few calls therefore read at a time, while flow control holds back the others. A large message that
+has no room to wait in is rejected, because keeping its place would block small ones.
+"""
 
+import asyncio
+import time
+import traceback
+from functools import partial
+from http import HTTPStatus
+from types import SimpleNamespace
+from typing import Any
+
+from grpc import StatusCode, aio, stream_unary_rpc_method_handler
+from mlserver.grpc import server as grpc_server
+from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
+
+from sluice_serving import middleware
+from sluice_serving.adapter.infer_route import find_model, find_served
+from sluice_serving.errors import HttpError
+from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError
 from sluice_serving.limits import read_body_limit
+from sluice_serving.memory_budget import WAIT_SECONDS, MemoryBudget, Share
+from sluice_serving.metrics import Outcome
+from sluice_serving.model_threads import shield_quietly
+from sluice_serving.request_id import FALLBACK_HEADER
+
+_INFER = "/inference.GRPCInferenceService/ModelInfer"
+_READERS = MemoryBudget(2, HTTPStatus.TOO_MANY_REQUESTS)
+"""In calls. One more can read for `_LAST_READER_SECONDS`, so slow uploads cannot block the rest."""
+_LAST_READER_SECONDS = 2.0
+_GRACE_SECONDS = (0.025,) * 4
+"""Separate waits, so that a blocked event loop uses up only one."""
+_RECEIVED = middleware._RECEIVED  # noqa: SLF001
+_STATUS_CODES = {
+    HTTPStatus.TOO_MANY_REQUESTS: StatusCode.RESOURCE_EXHAUSTED,
+    HTTPStatus.SERVICE_UNAVAILABLE: StatusCode.UNAVAILABLE,
+}
 
 
 def limit_grpc_messages() -> None:
-    """Make gRPC reject messages whose declared length exceeds the body size limit.
+    """Apply the limits. Seldon's ServerConfig would allow a gigabyte per message.
 
-    Seldon's ServerConfig allows a gigabyte, which makes a model server run out of memory. Call this
-    before MLServer creates its gRPC server, which happens before any model is loaded.
+    Call this before MLServer creates its gRPC server, which happens before any model is loaded.
     """
-    original = GRPCServer._get_options  # noqa: SLF001
+    original = grpc_server.GRPCServer._create_server  # noqa: SLF001
 
-    def get_options(self: object) -> list[tuple[str, object]]:
-        options = dict(original(self))
-        return [*(options | {"grpc.max_receive_message_length": read_body_limit()}).items()]
+    def create_server(self: Any) -> Any:
+        grpc_server.aio = SimpleNamespace(server=partial(_build_server, self._data_plane))
+        return original(self)
 
-    GRPCServer._get_options = get_options  # noqa: SLF001
+    grpc_server.GRPCServer._create_server = create_server  # noqa: SLF001
+
+
+def _build_server(data_plane: Any, pool: Any, interceptors: list[Any], options: list[Any]) -> Any:
+    limits = {
+        "grpc.max_receive_message_length": read_body_limit(),
+        "grpc.http2.bdp_probe": 0,  # probing lets each unread call buffer megabytes
+        "grpc.http2.lookahead_bytes": MAX_SMALL_BYTES,
+    }
+    return aio.server(
+        pool,
+        interceptors=[_MemoryInterceptor(data_plane), *interceptors],
+        options=[*(dict(options) | limits).items()],
+    )
+
+
+class _MemoryInterceptor(aio.ServerInterceptor):  # type: ignore[misc]  # gRPC ships no types
+    """Reads and decodes the message itself. MLServer's interceptors still see a unary call."""
+
+    def __init__(self, data_plane: Any) -> None:
+        self._data_plane = data_plane
+
+    async def intercept_service(self, continuation: Any, details: Any) -> Any:
+        handler = await continuation(details)
+        if details.method != _INFER:
+            return handler
+        serve = _Call(self._data_plane, handler).serve
+        return stream_unary_rpc_method_handler(serve, None, handler.response_serializer)
+
+
+class _Call:
+    """One inference call. It waits in the same queues as an HTTP request."""
+
+    def __init__(self, data_plane: Any, handler: Any) -> None:
+        self._data_plane = data_plane
+        self._handler = handler
+        self._context: Any = None
+        self._has_ended = False
+
+    async def serve(self, _: object, context: Any) -> Any:
+        self._context = context
+        try:
+            return await self._dispatch(await _read_message(context))
+        except HttpError as error:
+            code, line = _STATUS_CODES[error.status], str(error)
+            traceback.clear_frames(error.__traceback__)  # reference cycles would keep the message
+        finally:
+            self._has_ended = True
+        return await context.abort(code, line)
+
+    async def _dispatch(self, message: bytes) -> Any:
+        if len(message) <= middleware.MAX_TINY_BYTES:
+            return await self._infer(message)
+        # the model continues after a cancellation, so its memory must remain reserved
+        return await shield_quietly(self._infer_in_turn(message))
+
+    async def _infer(self, message: bytes) -> Any:
+        request = self._handler.request_deserializer(message)
+        return await self._handler.unary_unary(request, self._context)
+
+    async def _infer_in_turn(self, message: bytes) -> Any:
+        response, arrived_at = None, time.perf_counter()
+        token = middleware.ARRIVED_AT.set(arrived_at)
+
+        async def handle(body: bytes) -> None:
+            nonlocal response
+            middleware.ARRIVED_AT.reset(token)  # it would mark the request as HTTP
+            try:
+                response = await self._infer(body)
+            except aio.BaseError as error:  # the call has ended, and gRPC keeps this error
+                error.__traceback__ = error.__context__ = None
+
+        with Share(_RECEIVED) as share:
+            await _reserve(share, len(message))
+            name, version = _read_model(message)
+            path = f"/v2/models/{name}/infer"
+            try:
+                await middleware._handle_in_turn(handle, self._require_client, path, message, "")  # noqa: SLF001
+            except DisconnectedError:
+                await self._count_failure(name, version, arrived_at)
+            except HttpError as error:
+                if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
+                    await self._count_failure(name, version, arrived_at)
+                raise
+        return response
+
+    async def _require_client(self) -> None:
+        if self._has_ended:
+            raise DisconnectedError
+
+    async def _count_failure(self, name: str, version: str, arrived_at: float) -> None:
+        """Count a call that its model's backlog ended, as the middleware does."""
+        served = find_served(await find_model(self._data_plane, name, version))
+        is_judged = FALLBACK_HEADER not in dict(self._context.invocation_metadata())
+        if is_judged and served and served.service:
+            served.service.metrics.count(Outcome.FAILED, time.perf_counter() - arrived_at)
+
+
+async def _read_message(context: Any) -> bytes:
+    """Return the serialized request.
+
+    Raises:
+        HttpError: Too many calls are waiting, or the message did not arrive in time.
+    """
+    started = time.monotonic()
+    with Share(_READERS) as share:
+        await share.take(1)
+        limit = _LAST_READER_SECONDS if _READERS.overdraft.locked() else WAIT_SECONDS
+        reading = asyncio.ensure_future(context.read())  # ends with the call at the latest
+        reading.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+        for seconds in (started + limit - time.monotonic(), *_GRACE_SECONDS):
+            if (await asyncio.wait([reading], timeout=seconds))[0]:
+                break
+    if not reading.done():
+        line = "the message did not arrive in time; send fewer requests at once, or try again later"
+        raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, line)
+    if not isinstance(message := reading.result(), bytes):
+        raise asyncio.CancelledError  # the client left, or the message was too large
+    return message
+
+
+async def _reserve(share: Share, size: int) -> None:
+    """Add a large message to the received bytes. It is already in memory, so it cannot wait."""
+    if size <= MAX_SMALL_BYTES:
+        return
+    if size > _RECEIVED.free and _RECEIVED.overdraft.locked():
+        line = "too many large requests are waiting; try again later"
+        raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, line)
+    await share.take(size)
+
+
+def _read_model(message: bytes) -> tuple[str, str]:
+    """Return the model's name and version without decoding the tensors."""
+    model = ModelReadyRequest.FromString(message)  # has the same first two fields
+    return model.name, model.version

@@ -190,6 +190,7 @@ def _patch_grpc_conversion() -> None:
 
 def _count_grpc_values(tensor: Any) -> int:
     listed = sum(len(values) for _, values in tensor.contents.ListFields())
+    listed += len(tensor.contents.bytes_contents)  # a string counts twice, as in JSON
     return len(tensor.shape) + (listed or count_values(tensor.shape))
 
 
