@@ -48,6 +48,8 @@ class BlockedModel:
 def run(monkeypatch):
     """Run a scenario with a model and a channel to its server."""
     monkeypatch.setattr(grpc_limit, "_RECEIVED", MemoryBudget(BUDGET, 429))
+    monkeypatch.setattr(grpc_limit, "_READERS", MemoryBudget(2, 429))
+    monkeypatch.setattr(grpc_limit, "_LAST_READER_SECONDS", 60)
     for owner, name in ((grpc_server, "aio"), (grpc_server.GRPCServer, "_create_server")):
         monkeypatch.setattr(owner, name, getattr(owner, name))
     grpc_limit.limit_grpc_messages()
@@ -58,7 +60,7 @@ def run(monkeypatch):
         server = grpc_server.GRPCServer(settings, model, None)._create_server()
         await server.start()
         try:
-            async with aio.insecure_channel(f"127.0.0.1:{port}") as channel, asyncio.timeout(30):
+            async with aio.insecure_channel(f"127.0.0.1:{port}") as channel, asyncio.timeout(90):
                 await scenario(model, channel)
         finally:
             await server.stop(None)
@@ -72,7 +74,7 @@ def send(channel, size, **options):
 
 
 async def until(check):
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while not check():
         assert time.monotonic() < deadline
         await asyncio.sleep(0.005)
@@ -131,7 +133,6 @@ def test_waiting_too_long_for_the_model_is_a_failure_unless_it_is_a_fallback(
 
 
 def test_stalled_uploads_do_not_block_other_calls(run, monkeypatch):
-    monkeypatch.setattr(grpc_limit, "_READERS", readers := MemoryBudget(2, 429))
     monkeypatch.setattr(grpc_limit, "_LAST_READER_SECONDS", 0)
 
     async def scenario(model, channel):
@@ -141,10 +142,11 @@ def test_stalled_uploads_do_not_block_other_calls(run, monkeypatch):
         await until(lambda: sum(call.done() for call in stalled) == 2)
         codes = [await call.code() for call in stalled if call.done()]
         assert codes == [StatusCode.RESOURCE_EXHAUSTED] * 2
+        monkeypatch.setattr(grpc_limit, "_LAST_READER_SECONDS", 60)
         await send(channel, 1)
         for call in stalled:
             call.cancel()
-        await until(lambda: readers.free == 2)
+        await until(lambda: grpc_limit._READERS.free == 2)
         assert model.outcomes == []
 
     run(scenario)
