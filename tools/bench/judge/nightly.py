@@ -82,9 +82,11 @@ def measure_chains(given: Options, *, has_anchor: bool) -> Iterator[Result]:
             "beyondMargin": beyond,
         }
         claim = (
-            kept(f"chains that lose {step} exceed the margin", beyond, 0.05, given.runs)
+            kept(
+                f"chains that lose {step} exceed the margin", beyond / given.runs, 0.05, given.runs
+            )
             if step
-            else kept("equal candidates fail", total - int(counts.sum()), 0.01, total)
+            else kept("equal candidates fail", 1 - int(counts.sum()) / total, 0.01, total)
         )
         yield row, [claim] if has_anchor else []
 
@@ -98,7 +100,7 @@ def measure_repeats(given: Options) -> Iterator[Result]:
             rollout.start(pairs if has_hashes else replace(pairs, users=None))
             passed += run_until_stopped(rollout, CHECKS).outcome == PROMOTED
         case = f"repeated rows, {'discounted' if has_hashes else 'counted as independent'}"
-        claims = [kept("repeated rows pass at the margin", passed, 0.05, runs)] * has_hashes
+        claims = [kept("repeated rows pass at the margin", passed / runs, 0.05, runs)] * has_hashes
         yield {"case": case, "runs": runs, "promoted": passed}, claims
 
 
