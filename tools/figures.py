@@ -83,7 +83,6 @@ DEMO_SECONDS: Final = 240
 SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = {
     "make demo": ("demo/summary.json", demo),
     "tools/bench/client/footprint.py": ("bench/footprint.json", claims),
-    "tools/bench/engine/outcomes.py": ("bench/outcomes.json", claims),
     "tools/bench/serving/recording.py": ("bench/recording.json", claims),
     "tools/bench/serving/peers.py": ("bench/peers.json", claims),
     "tools/bench/serving/relay.py": ("bench/relay.json", claims),

@@ -167,7 +167,7 @@ def locate_truth(project: Project, side: Path) -> "pd.Series[Any]":
 
 
 def format_row(row: Figures) -> str:
-    """Format a row for the table in docs/internals/public-tables.md."""
+    """Format a row of the Markdown table."""
     return (
         f"| {row.table} | {row.read:,} | {row.kept:,} | {row.used:,} | {row.seconds:.0f}"
         f" | {row.cpu_seconds:.0f} | `{row.metric}` | {row.sluice:.3f} | {row.plain:.3f}"
