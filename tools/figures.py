@@ -94,8 +94,6 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "tools/bench/features/skew.py": ("bench/features-skew.json", claims),
     "tools/bench/monitor/false_alarms.py": ("bench/monitor-false-alarms.json", claims),
     "tools/bench/monitor/power.py": ("bench/monitor-power.json", claims),
-    "tools/bench/stack/gateway.py on 2.6.0": ("bench/gateway-2.6.0.json", claims),
-    "tools/bench/stack/gateway.py on 2.10.2": ("bench/gateway-2.10.2.json", claims),
 }
 """For each command, its result file under `build/` and the function that reads it."""
 

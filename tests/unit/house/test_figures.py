@@ -87,12 +87,12 @@ def test_single_row_and_batch_results_are_each_checked_against_their_claim(house
     assert "100 rows | **no** |" in found
 
 
-def test_each_seldon_version_has_its_own_rows(house):
-    measured(house, "bench/gateway-2.6.0.json", {"claims": [{"claim": "drained", "holds": True}]})
+def test_a_result_fills_only_the_rows_of_its_command(house):
+    measured(house, "bench/relay.json", {"claims": [{"claim": "cheap", "holds": True}]})
     assert figures.main(house) == 0
     found = rows(house)
-    assert "| `tools/bench/stack/gateway.py on 2.6.0` | drained | yes |" in found
-    assert "| `tools/bench/stack/gateway.py on 2.10.2` | not measured yet | |" in found
+    assert "| `tools/bench/serving/relay.py` | cheap | yes |" in found
+    assert "| `tools/bench/monitor/power.py` | not measured yet | |" in found
 
 
 def test_the_page_has_a_row_for_every_command_and_every_command_exists():

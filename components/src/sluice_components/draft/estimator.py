@@ -1,4 +1,4 @@
-"""The estimator of a new project. See docs/internals/public-tables.md for its results."""
+"""The estimator of a new project. See docs/internals/public-tables.md for its benchmark."""
 
 from collections.abc import Iterator
 from typing import Final
