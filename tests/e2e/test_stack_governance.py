@@ -316,9 +316,19 @@ def test_the_console_answers_an_auditor(production, consoles, place) -> None:
 
 
 @CONSOLES
-def test_a_reviewer_labels_a_row_in_the_console(consoles, place) -> None:
-    page = consoles[place].read(f"{SCREENS}/review")
-    assert "inputs" in page, page["content"]
+def test_a_reviewer_labels_a_row_in_the_console(stack, consoles, place) -> None:
+    def read_row() -> Html:
+        page = consoles[place].read(f"{SCREENS}/review")
+        assert "inputs" in page, page["content"]
+        return page
+
+    # a labelled row leaves the queue, and servers read the review policy only every 30 s
+    users = Users(stack=stack, plan=replace(PLAN, labels=False))
+    users.start()
+    try:
+        page = eventually(read_row, within=180, every=1.0)
+    finally:
+        users.stop()
     saved = Html(consoles[place].submit(page, "label", label="1"))
     assert "1 by you" in saved["progress"]
 
