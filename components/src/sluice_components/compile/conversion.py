@@ -46,6 +46,7 @@ def convert_model(model: Any, contract: Contract) -> Conversion:
     graph, inputs = Graph(), plan_inputs(contract)
     by_name = _add_inputs(graph, inputs)
     features = [by_name[column.name] for column in contract.input.columns]
+    graph.cutoff = _find_cutoff(contract)
     answer = convert_estimator(graph, getattr(model, "native", model), features)
     graph.require_finite(graph.add("ReduceSum", answer.values, [1]), 1)
     if not contract.classes:
@@ -58,6 +59,13 @@ def convert_model(model: Any, contract: Contract) -> Conversion:
             graph.add_output("probabilities", answer.values, np.float64, *shape)
     inputs = inputs.model_copy(update={"words": tuple(graph.word_rules)})
     return Conversion(content=graph.finish(), inputs=inputs, learned=graph.learned)
+
+
+def _find_cutoff(contract: Contract) -> float:
+    if contract.threshold is None:
+        return 0.5
+    is_first = contract.positive == contract.classes[0]
+    return 1 - contract.threshold if is_first else contract.threshold
 
 
 def _add_inputs(graph: Graph, inputs: Inputs) -> dict[str, Feature]:

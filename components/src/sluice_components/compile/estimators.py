@@ -42,6 +42,7 @@ def _convert_vote(graph: Graph, vote: Any, features: Features) -> Answer:
         raise NotCompiledError(
             "VotingClassifier with hard voting has no ONNX converter", code="NoConverter"
         )
+    graph.cutoff = None  # a tie depends on the last bits of every member
     stated = vote._weights_not_none  # noqa: SLF001 - excludes dropped estimators
     weights = np.array(stated or [1] * len(vote.estimators_), dtype=np.float64)
     terms = [

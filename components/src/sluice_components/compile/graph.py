@@ -39,6 +39,12 @@ class Graph:
         self._graph = self._model.graph
         self._names = (f"t{number}" for number in count())
         self._faults: list[str] = []
+        self._outputs: dict[str, str] = {}
+        self.cutoff: float | None = None
+        """The probability of the second of two classes at which the prediction changes.
+
+        If it is set, the last bits of a probability matter only near this value.
+        """
         self.word_rules: list[WordRule] = []
         self.learned: dict[str, list[Any]] = defaultdict(list)
         """The categories, words and split values to probe, by input column."""
@@ -49,8 +55,8 @@ class Graph:
         return name
 
     def add_output(self, name: str, tensor: str, dtype: Any, *shape: int | str) -> None:
-        """Declare an output."""
-        self._graph.node.append(helper.make_node("Cast", [tensor], [name], to=_to_type(dtype)))
+        """Declare the result of a node, which has this dtype, as an output."""
+        self._outputs[tensor] = name
         self._graph.output.append(helper.make_tensor_value_info(name, _to_type(dtype), shape))
 
     def add(self, operator: str, *inputs: Any, **attributes: Any) -> str:
@@ -93,12 +99,12 @@ class Graph:
 
     def require_finite(self, matrix: str, width: int) -> None:
         """Reject rows with NaN or infinity, detected by multiplying the matrix by zero."""
-        self._faults.append(self.add("MatMul", matrix, np.zeros((width, 1))))
+        self._faults.append(self.add("MatMul", matrix, np.zeros(width)))
 
     def forbid_infinite(self, matrix: str, width: int) -> None:
         """Reject rows with infinity, but allow NaN."""
         infinite = self.cast(self.add("IsInf", matrix), np.float64)
-        self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones((width, 1)))))
+        self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones(width))))
 
     def allow_rows(self, rows: int) -> None:
         """Let the runtime pass this many rows at once."""
@@ -107,8 +113,10 @@ class Graph:
     def finish(self) -> bytes:
         """Add the `refused` output and return the serialized model."""
         faults = self.add("Sum", *self._faults) if self._faults[1:] else self._faults[0]
-        refused = self.add("IsNaN", faults)
-        self.add_output("refused", self.add("Squeeze", refused, [1]), np.bool_, "rows")
+        self.add_output("refused", self.add("IsNaN", faults), np.bool_, "rows")
+        for node in self._graph.node:  # renaming is cheaper than a node that copies each output
+            for names in (node.input, node.output):
+                names[:] = [self._outputs.get(one, one) for one in names]
         return bytes(self._model.SerializeToString(deterministic=True))
 
     def _add_constant(self, value: Any) -> str:

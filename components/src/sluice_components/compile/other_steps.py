@@ -38,7 +38,9 @@ def convert_other_estimator(graph: Graph, estimator: Any, features: Features) ->
     """Convert a classifier or regressor with skl2onnx."""
     *classes, values = _embed(graph, estimator, features)
     matrix = graph.cast(graph.add("Flatten", values), np.float64)
-    return Answer(matrix, graph.add("Reshape", classes[0], [-1]) if classes else None)
+    if not classes:
+        return Answer(matrix)
+    return Answer(matrix, graph.cast(graph.add("Reshape", classes[0], [-1]), np.int64))
 
 
 def _embed(graph: Graph, step: Any, features: Features) -> list[str]:

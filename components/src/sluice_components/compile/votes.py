@@ -4,6 +4,8 @@ A TreeEnsemble leaf holds one number, but a forest's leaf holds one per class. T
 output leaf indices, whose values are then looked up. The operator is a third faster with one sum
 over a few trees, which fit in the cache, than with one output for each of many trees. A few trees
 therefore share one double, each using its own bits.
+
+A small forest with two classes needs no lookup, because one class is the complement of the other.
 """
 
 from collections.abc import Sequence
@@ -15,7 +17,13 @@ import numpy as np
 from sluice_package.portable.session_inputs import Array
 
 from sluice_components.compile.graph import Graph
-from sluice_components.compile.trees import Tree, add_trees, in_leaf_order, send_missing_right
+from sluice_components.compile.trees import (
+    Tree,
+    add_ensemble,
+    add_trees,
+    in_leaf_order,
+    send_missing_right,
+)
 
 _EXACT_BITS: Final = 53
 _MOST_SHARING: Final = 5
@@ -23,13 +31,34 @@ _MOST_SINGLE_CLASSES: Final = 4
 """Gather costs about as much per leaf as GatherElements does for this many values."""
 _GROUP_VALUES: Final = 256
 """Number of trees times classes looked up at once, which limits memory use."""
+_MAX_CACHED_NODES: Final = 100_000
+"""A larger forest does not fit in the cache, so it is faster in groups of a few trees."""
+_ROUNDING: Final = 1e-9
+"""An upper bound for the rounding error of a probability."""
 
 
 def add_votes(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:
     """Return the sum of the leaf values of all trees for each row of a matrix of doubles."""
-    add = _add_numbers if trees[0].value.shape[1] == 1 else _add_classes
+    classes = trees[0].value.shape[1]
+    is_small = sum(len(one.left) for one in trees) <= _MAX_CACHED_NODES
+    if classes == 2 and is_small and graph.cutoff is not None:  # noqa: PLR2004
+        return _add_two_classes(graph, trees, matrix, graph.cutoff)
+    add = _add_numbers if classes == 1 else _add_classes
     trees, matrix = send_missing_right(graph, trees, matrix)
     return in_leaf_order(graph, trees, matrix, partial(add, graph, trees))
+
+
+def _add_two_classes(graph: Graph, trees: Sequence[Tree], matrix: str, cutoff: float) -> str:
+    """Sum the second class, and the first only in rows whose prediction depends on its rounding."""
+    firsts, seconds = ([replace(one, value=one.value[:, at]) for one in trees] for at in (0, 1))
+    votes = float(len(trees))
+    second = add_ensemble(graph, seconds, matrix)
+    distance = graph.add("Abs", graph.add("Sub", second, cutoff * votes))
+    is_close = graph.add("Squeeze", graph.add("Less", distance, _ROUNDING * votes), [1])
+    close = graph.add("Transpose", graph.add("NonZero", is_close))
+    exact = add_trees(graph, firsts, graph.add("GatherND", matrix, close))
+    first = graph.add("ScatterND", graph.add("Sub", votes, second), close, exact)
+    return graph.join([first, second])
 
 
 def _add_numbers(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:

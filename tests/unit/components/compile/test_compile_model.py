@@ -18,6 +18,7 @@ from sklearn.ensemble import (
     HistGradientBoostingRegressor,
     RandomForestClassifier,
     RandomForestRegressor,
+    VotingClassifier,
 )
 from sklearn.feature_selection import SelectKBest
 from sklearn.impute import SimpleImputer
@@ -222,6 +223,31 @@ def test_forest_votes_are_bit_identical_so_ties_break_the_same_way(
     for rows in (UNSEEN, UNSEEN[:1], UNSEEN[:7]):
         found = compiled.run(read_columns(rows, contract)).probabilities
         np.testing.assert_array_equal(found, model.predict_proba(rows[names]))
+
+
+@pytest.mark.parametrize("rule", [{}, {"threshold": 0.25}, {"threshold": 0.25, "positive": "0"}])
+@pytest.mark.parametrize("is_member", [False, True])
+def test_two_classes_are_predicted_alike_where_rounding_decides(
+    rule: dict[str, Any], is_member: bool, tmp_path: Path
+) -> None:
+    rows = pd.DataFrame({"count": np.arange(2000)})
+    repeated = rows.loc[rows.index.repeat(4)]  # with different labels, so votes are fractions
+    model = RandomForestClassifier(4, random_state=0)
+    if is_member:
+        model = VotingClassifier([("a", model), ("b", model)], voting="soft", weights=[1, 2])
+    model.fit(repeated, np.random.default_rng(0).integers(2, size=len(repeated)))
+    contract = build_contract(model, ["count"]).model_copy(update=rule)
+    compiled, expected = compile_and_load(model, contract, tmp_path), model.predict_proba(rows)
+    is_close = np.isclose(expected[:, int(rule.get("positive", 1))], rule.get("threshold", 0.5))
+
+    found = compiled.run(read_columns(rows, contract)).probabilities
+    some = [is_close.argmax(), is_close.argmin()]
+    alone = [compiled.run(read_columns(rows.iloc[[at]], contract)).probabilities for at in some]
+
+    assert is_close.any()
+    np.testing.assert_array_equal(found[is_close | is_member], expected[is_close | is_member])
+    np.testing.assert_allclose(found, expected, rtol=0, atol=1e-12)
+    np.testing.assert_array_equal(np.vstack(alone), found[some])
 
 
 @pytest.mark.slow
