@@ -21,6 +21,8 @@ from sluice_ledger.records import Target
 from sluice_ledger.spool import BLOCKS, DAMAGED, BlockContent, SegmentContent, Spool, claim_segment
 
 POLL_SECONDS = 0.2
+BUSY_SECONDS = 0.5
+"""The shortest time between shipments, each of which costs as much as several requests."""
 IDLE_SECONDS = 2.0
 """How often a shipper without new records looks for those that other processes have left."""
 FIRST_WAIT_SECONDS = 0.1
@@ -120,16 +122,23 @@ class Shipper:
         return is_empty
 
     def _run(self) -> None:
-        failures_in_a_row = 0
-        while not self._stopping.wait(backoff_seconds(failures_in_a_row, self._asked_seconds)):
+        failures_in_a_row, wait = 0, POLL_SECONDS
+        while not self._stopping.wait(wait):
             self._spool.written.clear()
             failures_in_a_row = (
                 0 if self._try_to_ship(skips_claimed=True) else failures_in_a_row + 1
             )
+            wait = backoff_seconds(failures_in_a_row, self._asked_seconds)
             if not (failures_in_a_row or self._stopping.is_set()):
-                self._spool.written.wait(IDLE_SECONDS)
+                wait = self._wait_for_records()
         self._try_to_ship()
         self._disconnect()
+
+    def _wait_for_records(self) -> float:
+        """Wait for a write or the next poll, and return how long to collect further records."""
+        began = time.monotonic()
+        self._spool.written.wait(IDLE_SECONDS)
+        return max(POLL_SECONDS, BUSY_SECONDS - (time.monotonic() - began))
 
     def _try_to_ship(self, *, skips_claimed: bool = False) -> bool:
         try:
