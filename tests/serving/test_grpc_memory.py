@@ -11,7 +11,7 @@ from mlserver.grpc import dataplane_pb2 as pb
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceResponse
-from sluice_serving import memory_budget, middleware
+from sluice_serving import admission, memory_budget
 from sluice_serving.adapter import grpc_limit, patches
 from sluice_serving.memory_budget import MemoryBudget
 from sluice_serving.metrics import Outcome
@@ -38,7 +38,7 @@ class BlockedModel:
         return self
 
     async def infer(self, payload, name, version):
-        assert middleware.ARRIVED_AT.get(None) is None
+        assert admission.ARRIVED_AT.get(None) is None
         self.started += 1
         await self.may_finish.wait()
         return InferenceResponse(model_name=name, outputs=[])
@@ -47,7 +47,7 @@ class BlockedModel:
 @pytest.fixture
 def run(monkeypatch):
     """Run a scenario with a model and a channel to its server."""
-    monkeypatch.setattr(grpc_limit, "_RECEIVED", MemoryBudget(BUDGET, 429))
+    monkeypatch.setattr(grpc_limit, "RECEIVED", MemoryBudget(BUDGET, 429))
     monkeypatch.setattr(grpc_limit, "_READERS", MemoryBudget(2, 429))
     monkeypatch.setattr(grpc_limit, "_LAST_READER_SECONDS", 60)
     for owner, name in ((grpc_server, "aio"), (grpc_server.GRPCServer, "_create_server")):
@@ -91,24 +91,24 @@ def test_large_calls_run_one_at_a_time_and_do_not_block_small_ones(run):
         await asyncio.gather(*small)
         codes = [await call.code() for call in large]
         assert (codes.count(StatusCode.OK), codes.count(StatusCode.RESOURCE_EXHAUSTED)) == (4, 28)
-        assert (model.outcomes, grpc_limit._RECEIVED.free) == ([], BUDGET)
+        assert (model.outcomes, grpc_limit.RECEIVED.free) == ([], BUDGET)
 
     run(scenario)
 
 
 def test_a_cancelled_call_holds_its_memory_until_the_model_has_finished(run, monkeypatch):
-    monkeypatch.setattr(middleware, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(admission, "PATIENCE_SECONDS", 0)
 
     async def scenario(model, channel):
         calls = [send(channel, LARGE) for _ in range(2)]
-        await until(lambda: grpc_limit._RECEIVED.free < BUDGET - 2 * LARGE)
+        await until(lambda: grpc_limit.RECEIVED.free < BUDGET - 2 * LARGE)
         for call in calls:
             call.cancel()
         send(channel, 1)  # arrives after the cancellations
         await until(lambda: model.started == 2)
-        assert grpc_limit._RECEIVED.free < BUDGET - 2 * LARGE
+        assert grpc_limit.RECEIVED.free < BUDGET - 2 * LARGE
         model.may_finish.set()
-        await until(lambda: grpc_limit._RECEIVED.free == BUDGET)
+        await until(lambda: grpc_limit.RECEIVED.free == BUDGET)
         assert (model.started, model.outcomes) == (2, [Outcome.FAILED])
 
     run(scenario)

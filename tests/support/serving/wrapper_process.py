@@ -104,14 +104,11 @@ class Wrapper:
 
     def wait_ready(self) -> Self:
         """Wait until it listens over both protocols."""
-        eventually(self._alive_and_listening, within=START_SECONDS)
+        eventually(lambda: self.process.poll() is not None or self.listens(), within=START_SECONDS)
+        assert self.process.poll() is None, self.log[-3000:]
         with grpc.insecure_channel(f"127.0.0.1:{self.grpc}") as channel:
             grpc.channel_ready_future(channel).result(timeout=START_SECONDS)
         return self
-
-    def _alive_and_listening(self) -> bool:
-        assert self.process.poll() is None, self.log[-3000:]
-        return self.listens()
 
     def processes(self) -> list[int]:
         """Every descendant of this process, even if it was reparented."""

@@ -9,7 +9,7 @@ from http import HTTPStatus
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_serving import http_body, limits, memory_budget, middleware
+from sluice_serving import admission, http_body, limits, memory_budget, middleware
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.served_model import ServedModel
@@ -95,7 +95,7 @@ def test_a_stalled_upload_gives_its_memory_back(monkeypatch):
 @pytest.mark.parametrize(("size", "is_blocked"), [(300 << 10, False), (9 << 20, True)])
 def test_a_slow_model_delays_only_the_largest_requests_of_another(monkeypatch, size, is_blocked):
     monkeypatch.setattr(memory_budget, "WAIT_SECONDS", 0.01)
-    monkeypatch.setattr(middleware, "_PARSED", MemoryBudget(middleware.MAX_SHARED_BYTES, 429))
+    monkeypatch.setattr(admission, "_PARSED", MemoryBudget(admission.MAX_SHARED_BYTES, 429))
     body, is_running = gzip.compress(b"{}" + b" " * size), asyncio.Event()
 
     async def predict(scope, _, send):

@@ -10,15 +10,22 @@ import os
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from contextvars import ContextVar
 from functools import cache, partial
 from http import HTTPStatus
 from typing import Any, TypeAlias
-from weakref import WeakValueDictionary
 
 import orjson
 
+from sluice_serving.admission import (
+    ARRIVED_AT,
+    MAX_TINY_BYTES,
+    QUEUED_SECONDS,
+    RECEIVED,
+    count_backlog_failure,
+    handle_in_turn,
+    is_backlog,
+    read_limit,
+)
 from sluice_serving.agent_connections import CONNECTIONS, MODEL_HEADER
 from sluice_serving.caller_guard import find_refusal
 from sluice_serving.errors import OUT_OF_MEMORY, HttpError
@@ -26,7 +33,6 @@ from sluice_serving.http_body import (
     MAX_SMALL_BYTES,
     BodyTooLargeError,
     DisconnectedError,
-    decompress,
     read_body,
     require_client,
 )
@@ -39,10 +45,8 @@ from sluice_serving.http_response import (
     Send,
     rewrite_headers,
 )
-from sluice_serving.interpreter import release_memory
-from sluice_serving.limits import check_json_size, read_body_limit
-from sluice_serving.memory_budget import MemoryBudget, Share
-from sluice_serving.metrics import Outcome
+from sluice_serving.limits import check_json_size
+from sluice_serving.memory_budget import Share
 from sluice_serving.record_batch import RecordBatch
 from sluice_serving.request_body import InvalidBodyError, parse_body
 from sluice_serving.request_id import FALLBACK_HEADER, RECORDS_HEADER
@@ -50,17 +54,6 @@ from sluice_serving.settings import is_under_seldon_v1
 from sluice_serving.text import format_value
 from sluice_serving.trace import TraceLog
 
-ARRIVED_AT = ContextVar[float]("arrived_at")
-"""The `time.perf_counter` value at which the current request's body was fully read."""
-QUEUED_SECONDS = ContextVar("queued_seconds", default=0.0)
-"""How long the current request waited for earlier ones of its model before it was parsed."""
-PATIENCE_SECONDS = 0.1
-"""After this long a wait, a request is dropped if its client has left."""
-MAX_TINY_BYTES = 4 << 10
-"""Even a full queue of such requests needs little memory."""
-SMALL_BYTES_PER_MODEL = 2 << 20
-MAX_SHARED_BYTES = 8 << 20
-"""Only one larger body at a time is parsed."""
 HEADERS = "sluice.headers"
 """The ASGI scope key of the decoded headers of an inference request."""
 BODY = "sluice.body"
@@ -75,12 +68,6 @@ _METADATA_PATH = re.compile(rf"({MODEL_PATH})/infer")
 
 FindModel: TypeAlias = Callable[[str, str | None], Awaitable[Any]]
 """Returns the `ServedModel` with a name and version, or None."""
-# Another model's requests can use up these budgets, so their status does not count as a failure.
-_RECEIVED = MemoryBudget(64 << 20, HTTPStatus.TOO_MANY_REQUESTS)
-_PARSED = MemoryBudget(MAX_SHARED_BYTES, HTTPStatus.TOO_MANY_REQUESTS)
-"""In bytes of JSON, which takes 6 to 25 times as much memory when it is parsed."""
-_queues = WeakValueDictionary[tuple[str, bool], MemoryBudget]()
-_read_limit = cache(read_body_limit)
 _log = TraceLog(logging.getLogger("mlserver.sluice"))
 
 
@@ -154,8 +141,8 @@ async def _forward_request(
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in sent}
     if refusal := find_refusal(scope["path"], headers):
         raise HttpError(HTTPStatus.FORBIDDEN, refusal)
-    with Share(_RECEIVED) as share:
-        body = await read_body(receive, headers, _read_limit(), share)
+    with Share(RECEIVED) as share:
+        body = await read_body(receive, headers, read_limit(), share)
         ARRIVED_AT.set(time.perf_counter())
         QUEUED_SECONDS.set(0)
         handle = partial(_handle_body, app, scope, headers, sender, find_model)
@@ -164,7 +151,7 @@ async def _forward_request(
         else:
             encoding = headers.get("content-encoding", "")
             check = partial(_require_client, receive, sender)
-            run = partial(_handle_in_turn, handle, check, scope["path"], body, encoding)
+            run = partial(handle_in_turn, handle, check, scope["path"], body, encoding)
         await _run_counted(run, scope["path"], headers, sender, find_model, size=len(body))
 
 
@@ -187,57 +174,16 @@ async def _run_counted(
         else:
             await run()
     except (DisconnectedError, HttpError) as error:
-        is_backlog = (
-            not isinstance(error, HttpError) or error.status == HTTPStatus.SERVICE_UNAVAILABLE
-        )
-        found = is_backlog and is_judged and not sender.has_request and _INFER_PATH.fullmatch(path)
+        is_counted = is_backlog(error) and is_judged and not sender.has_request
+        found = is_counted and _INFER_PATH.fullmatch(path)
         model = found and await find_model(found["name"], found["version"])
-        if service := getattr(model, "service", None):
-            service.metrics.count(Outcome.FAILED, time.perf_counter() - ARRIVED_AT.get())
+        count_backlog_failure(model, ARRIVED_AT.get())
         raise
 
 
 async def _require_client(receive: Receive, sender: ResponseSender) -> None:
     if not sender.is_detached:
         await require_client(receive)
-
-
-async def _handle_in_turn(
-    handle: Callable[[bytes], Awaitable[None]],
-    check_client: Callable[[], Awaitable[None]],
-    path: str,
-    body: bytes,
-    encoding: str,
-) -> None:
-    """Let a body wait as it was sent, until there is memory to decompress and parse it."""
-    most = _read_limit()
-    body, encoding = _decompress_within(body, encoding, min(most, MAX_SMALL_BYTES))
-    is_large = bool(encoding) or len(body) > MAX_SMALL_BYTES
-    new = MemoryBudget(0 if is_large else SMALL_BYTES_PER_MODEL, HTTPStatus.SERVICE_UNAVAILABLE)
-    with Share(_queues.setdefault((path, is_large), new)) as turn, Share(_PARSED) as parsed:
-        await turn.take(len(body))
-        QUEUED_SECONDS.set(time.perf_counter() - ARRIVED_AT.get())
-        if encoding:
-            limit = min(most, MAX_SHARED_BYTES)
-            body, encoding = await asyncio.to_thread(_decompress_within, body, encoding, limit)
-        if is_large:
-            await parsed.take(most if encoding else len(body))
-        if time.perf_counter() - ARRIVED_AT.get() > PATIENCE_SECONDS:
-            await check_client()
-        if encoding:
-            body = await asyncio.to_thread(decompress, body, encoding, most)
-        try:
-            await handle(body)
-        finally:
-            if len(body) > MAX_SHARED_BYTES:  # runs before the next request takes its turn
-                asyncio.get_running_loop().call_soon(release_memory)
-
-
-def _decompress_within(body: bytes, encoding: str, most: int) -> tuple[bytes, str]:
-    """Return the decoded body without an encoding, or both unchanged if it would be too large."""
-    with suppress(BodyTooLargeError):
-        return decompress(body, encoding, most), ""
-    return body, encoding
 
 
 async def _handle_body(

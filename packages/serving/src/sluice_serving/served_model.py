@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 from sluice_package.errors import PackageError
 
+from sluice_serving.admission import ARRIVED_AT, QUEUED_SECONDS
 from sluice_serving.agent_connections import CONNECTIONS
 from sluice_serving.errors import (
     OUT_OF_MEMORY,
@@ -32,7 +33,6 @@ from sluice_serving.json_rows import BodyFormat
 from sluice_serving.limits import read_body_limit
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import Outcome
-from sluice_serving.middleware import ARRIVED_AT, QUEUED_SECONDS
 from sluice_serving.model_metadata import publish_interface
 from sluice_serving.model_service import ModelService, drop_gateway_headers, read_identity
 from sluice_serving.openapi import build_openapi

@@ -17,13 +17,19 @@ from grpc import StatusCode, aio, stream_unary_rpc_method_handler
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
 
-from sluice_serving import middleware
 from sluice_serving.adapter.infer_route import find_model, find_served
+from sluice_serving.admission import (
+    ARRIVED_AT,
+    MAX_TINY_BYTES,
+    RECEIVED,
+    count_backlog_failure,
+    handle_in_turn,
+    is_backlog,
+)
 from sluice_serving.errors import HttpError
 from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError
 from sluice_serving.limits import read_body_limit
 from sluice_serving.memory_budget import WAIT_SECONDS, MemoryBudget, Share
-from sluice_serving.metrics import Outcome
 from sluice_serving.model_threads import shield_quietly
 from sluice_serving.request_id import FALLBACK_HEADER
 
@@ -33,7 +39,6 @@ _READERS = MemoryBudget(2, HTTPStatus.TOO_MANY_REQUESTS)
 _LAST_READER_SECONDS = 2.0
 _GRACE_SECONDS = (0.025,) * 4
 """Separate waits, so that a blocked event loop uses up only one."""
-_RECEIVED = middleware._RECEIVED  # noqa: SLF001
 _STATUS_CODES = {
     HTTPStatus.TOO_MANY_REQUESTS: StatusCode.RESOURCE_EXHAUSTED,
     HTTPStatus.SERVICE_UNAVAILABLE: StatusCode.UNAVAILABLE,
@@ -102,7 +107,7 @@ class _Call:
         return await context.abort(code, line)
 
     async def _dispatch(self, message: bytes) -> Any:
-        if len(message) <= middleware.MAX_TINY_BYTES:
+        if len(message) <= MAX_TINY_BYTES:
             return await self._infer(message)
         # the model continues after a cancellation, so its memory must remain reserved
         return await shield_quietly(self._infer_in_turn(message))
@@ -113,40 +118,34 @@ class _Call:
 
     async def _infer_in_turn(self, message: bytes) -> Any:
         response, arrived_at = None, time.perf_counter()
-        token = middleware.ARRIVED_AT.set(arrived_at)
+        token = ARRIVED_AT.set(arrived_at)
 
         async def handle(body: bytes) -> None:
             nonlocal response
-            middleware.ARRIVED_AT.reset(token)  # it would mark the request as HTTP
+            ARRIVED_AT.reset(token)  # it would mark the request as HTTP
             try:
                 response = await self._infer(body)
             except aio.BaseError as error:  # the call has ended, and gRPC keeps this error
                 error.__traceback__ = error.__context__ = None
 
-        with Share(_RECEIVED) as share:
+        with Share(RECEIVED) as share:
             await _reserve(share, len(message))
             name, version = _read_model(message)
             path = f"/v2/models/{name}/infer"
             try:
-                await middleware._handle_in_turn(handle, self._require_client, path, message, "")  # noqa: SLF001
-            except DisconnectedError:
-                await self._count_failure(name, version, arrived_at)
-            except HttpError as error:
-                if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
-                    await self._count_failure(name, version, arrived_at)
-                raise
+                await handle_in_turn(handle, self._require_client, path, message, "")
+            except (DisconnectedError, HttpError) as error:
+                is_judged = FALLBACK_HEADER not in dict(self._context.invocation_metadata())
+                if is_backlog(error) and is_judged:
+                    model = await find_model(self._data_plane, name, version)
+                    count_backlog_failure(find_served(model), arrived_at)
+                if isinstance(error, HttpError):
+                    raise
         return response
 
     async def _require_client(self) -> None:
         if self._has_ended:
             raise DisconnectedError
-
-    async def _count_failure(self, name: str, version: str, arrived_at: float) -> None:
-        """Count a call that its model's backlog ended, as the middleware does."""
-        served = find_served(await find_model(self._data_plane, name, version))
-        is_judged = FALLBACK_HEADER not in dict(self._context.invocation_metadata())
-        if is_judged and served and served.service:
-            served.service.metrics.count(Outcome.FAILED, time.perf_counter() - arrived_at)
 
 
 async def _read_message(context: Any) -> bytes:
@@ -176,7 +175,7 @@ async def _reserve(share: Share, size: int) -> None:
     """Add a large message to the received bytes. It is already in memory, so it cannot wait."""
     if size <= MAX_SMALL_BYTES:
         return
-    if size > _RECEIVED.free and _RECEIVED.overdraft.locked():
+    if size > RECEIVED.free and RECEIVED.overdraft.locked():
         line = "too many large requests are waiting; try again later"
         raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, line)
     await share.take(size)

@@ -41,6 +41,7 @@ from sluice_serving import middleware
 from sluice_serving.adapter.infer_route import answer_request, find_model, find_served, read_request
 from sluice_serving.adapter.shortcut import Shortcut
 from sluice_serving.adapter.tracing import patch_tracing
+from sluice_serving.admission import ARRIVED_AT
 from sluice_serving.binary_tensors import InvalidBytesError, count_values, unpack_tensor
 from sluice_serving.errors import RejectedRequestError, RequestProblem, format_problems
 from sluice_serving.http_parser import HttpProtocol
@@ -97,7 +98,7 @@ def _patch_grpc_cancellation() -> None:
 
     def infer(self: Any, *arguments: Any, **named: Any) -> Any:
         answering = original(self, *arguments, **named)
-        is_http = middleware.ARRIVED_AT.get(None) is not None
+        is_http = ARRIVED_AT.get(None) is not None
         return answering if is_http else shield_quietly(answering)
 
     dataplane.DataPlane.infer = infer

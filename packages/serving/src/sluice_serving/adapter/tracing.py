@@ -12,7 +12,7 @@ from mlserver.handlers.dataplane import DataPlane
 
 from sluice_serving.adapter.infer_route import find_model, find_served
 from sluice_serving.adapter.messages import to_request
-from sluice_serving.middleware import ARRIVED_AT
+from sluice_serving.admission import ARRIVED_AT
 from sluice_serving.telemetry import describe_prediction, find_tracer, set_status, start_span
 
 

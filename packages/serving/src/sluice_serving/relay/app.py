@@ -12,6 +12,7 @@ from urllib.parse import unquote_to_bytes
 import orjson
 from typing_extensions import override
 
+from sluice_serving.admission import MAX_SHARED_BYTES, MAX_TINY_BYTES
 from sluice_serving.asgi.app import ModelApp
 from sluice_serving.caller_guard import find_refusal
 from sluice_serving.errors import HttpError, RejectedRequestError
@@ -25,7 +26,6 @@ from sluice_serving.http_response import JSON, Receive, Scope, Send
 from sluice_serving.interpreter import release_memory
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
-from sluice_serving.middleware import MAX_SHARED_BYTES, MAX_TINY_BYTES
 from sluice_serving.model_service import check_request_id
 from sluice_serving.relay.model import REJECTIONS, RESPONSES, SUCCESSES, RelayedModel
 from sluice_serving.relay.service import RelayService
