@@ -58,7 +58,7 @@ WATCHED_KINDS = (
 """Policies are polled last, so that none is missed that was written before a deployment."""
 WATCH_SECONDS = 0.1
 """The interval between polls of the files."""
-IDLE_WATCH_SECONDS = 0.25
+IDLE_WATCH_SECONDS = 0.5
 IDLE_AFTER_SECONDS = 10.0
 """The longer interval applies once no object has changed for this long."""
 QUIET_POLLS = 8

@@ -18,7 +18,7 @@ from sluice_core.local.process import Process
 
 CHECK_STARTING_SECONDS = 0.1
 CHECK_READY_SECONDS = 1.0
-CHECK_HEALTHY_SECONDS = 3.0
+CHECK_HEALTHY_SECONDS = 5.0
 """The interval after a successful check. An exit is noticed at once, without a check."""
 MISSES_UNREADY = 3
 """Consecutive failed health checks after which a ready program becomes unready."""

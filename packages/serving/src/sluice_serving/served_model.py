@@ -59,6 +59,7 @@ from sluice_serving.text import escape_line
 from sluice_serving.trace import TraceLog
 
 WATCH_SECONDS = 1.0
+STUCK_CHECK_SECONDS = 5.0
 WARM_UP_SECONDS = 1.0
 logger = logging.getLogger("mlserver.sluice")
 
@@ -211,7 +212,7 @@ class ServedModel:
             os.kill(os.getpid(), signal.SIGTERM)
         else:
             loop = asyncio.get_running_loop()
-            self._watch = loop.call_later(WATCH_SECONDS, self._end_process_if_stuck)
+            self._watch = loop.call_later(STUCK_CHECK_SECONDS, self._end_process_if_stuck)
 
     async def _load(self, folder: Path) -> None:
         read_body_limit()  # an invalid one would fail every request
