@@ -151,7 +151,7 @@ CANDIDATES: Final = (
     Candidate("renamed-classes", INSURANCE, Truth.INCOMPATIBLE, _rename_classes),
     Candidate("lost-class", DIAMONDS, Truth.INCOMPATIBLE, _drop_class),
     Candidate("new-input", WAGES, Truth.INCOMPATIBLE, _add_input),
-    Candidate("narrower-range", DEMAND, Truth.INCOMPATIBLE, _narrow_range),
+    Candidate("narrower-range", DEMAND, Truth.WORSE_LATER, _narrow_range),
     Candidate("harmed-group", DIAMONDS, Truth.WORSE_IN_SEGMENT, _spoil_one_group),
     _inject("slow", Truth.SLOW, faults.delay_all),
     _inject("slow-tail", Truth.SLOW, faults.delay_some),

@@ -181,8 +181,12 @@ def _record_status(result: Result, view: View, candidate: Candidate) -> None:
         result.outcome = PROMOTED
     elif view["phase"] == "Paused":
         result.outcome = HELD
-        if any(one["reason"] == "Incompatible" for one in view["conditions"]):
+        reasons = {one["reason"] for one in view["conditions"]}
+        if "Incompatible" in reasons:
             result.gate = result.check = "compatibility"
+        elif "TradeOff" in reasons:  # a guardrail for the model's objective proved harm
+            result.gate = ", ".join(re.findall(r"\bgate ([\w-]+) proved", view["message"]))
+            result.check = "quality"
 
 
 def _find_deciding_gate(view: View) -> tuple[str, str]:
