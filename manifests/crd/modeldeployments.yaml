@@ -1047,6 +1047,11 @@ spec:
                         rollout. Default: true. Available for the metrics of `maxBurst`, for those of
                         `by`, and for BusinessKPI and FeatureSkew.'
                       type: boolean
+                    holdOnSuspicion:
+                      description: 'Whether analysis steps and timed pauses wait while the gate suspects
+                        harm: its e-value has exceeded 10, and is still above 2. Default: true for the
+                        metrics of `by`, false for others.'
+                      type: boolean
                     onHarm:
                       description: 'Action when the gate proves harm. Default: Rollback.'
                       type: string

@@ -90,7 +90,7 @@ def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
         "minSamples": test.min_samples,
         "timeoutSeconds": round(find_time_limit(spec, analysis).total_seconds()),
     }
-    if code := _find_need(state):
+    if not state.suspects_harm and (code := _find_need(state)):
         wait["code"] = code
     keeps_evidence = evidence.paired or counts_users_once(state)
     began_earlier = keeps_evidence and any(one.analysis or one.pause for one in plan[: status.step])

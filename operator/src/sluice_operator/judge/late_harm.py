@@ -16,6 +16,9 @@ from sluice_operator.judge.evidence import Evidence
 
 SUSPICIOUS_E = 2.0
 """A gate withholds Safe while the e-value of harm is above this."""
+HOLDING_E = 10.0
+"""Once the e-value of harm has exceeded this, `holdOnSuspicion` holds steps while it is suspicious.
+That happens to at most a tenth of the candidates within the tolerance."""
 _PACE = 30.0
 """Half of the reserve has entered after three times this many windows."""
 _LOG_HALF = float(np.log(0.5))

@@ -1,7 +1,7 @@
 """Guardrails that every rollout gets in addition to the gates of its spec.
 
 They are added before a pass is recorded, so a replay finds them in the recorded spec and earlier
-records replay without them. No step waits for them, except for a server's rejections.
+records replay without them. No step waits for their verdict, except for a server's rejections.
 """
 
 from collections.abc import Collection, Iterator

@@ -44,7 +44,9 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
     state = state.deciding
     if state.evidence.verdict is Verdict.HARM and gate.on_harm is OnHarm.PAUSE:
         return Concern.HARM
-    return state.evidence.paired.concern if state.evidence.paired else None
+    if state.evidence.paired and state.evidence.paired.concern:
+        return state.evidence.paired.concern
+    return Concern.SUSPECTED if gate.hold_on_suspicion and state.suspects_harm else None
 
 
 def find_concerns(spec: Spec, status: Status, *ignored: Concern) -> Concerns:
@@ -59,6 +61,15 @@ def find_concerns(spec: Spec, status: Status, *ignored: Concern) -> Concerns:
     return found
 
 
+def find_holding_gates(spec: Spec, status: Status) -> tuple[str, ...]:
+    """Return the gates that hold any timed step, because they have nearly proven harm."""
+    return tuple(
+        name
+        for name in find_concerns(spec, status)
+        if spec.gate(name).hold_on_suspicion and status.gates[name].suspects_harm
+    )
+
+
 def needs_proof(spec: Spec, gate: Gate) -> bool:
     """Return whether a promotion rests on the gate's Safe verdict, so that losing it matters."""
     awaited = (name for step in spec.strategy.plan if step.analysis for name in step.analysis.gates)
@@ -68,14 +79,14 @@ def needs_proof(spec: Spec, gate: Gate) -> bool:
 def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:
     """Return the gates that the current analysis still waits for.
 
-    No pairs arrive after a shadow, so it also waits for gates that suspect harm or lack labels.
+    No pairs arrive after a shadow, so it also waits for weak suspicions and missing labels.
     """
     awaited = find_awaited_gates(spec, status)
     blocking = find_blocking(spec, status, awaited, status.step + 1)
     if reviewed := _find_reviewed_gates(status, (*awaited, *find_objectives(spec))):
         blocking = _add_unlabelled_gates(spec, status, blocking, reviewed)
     if not status.mirror:
-        return blocking
+        return tuple(dict.fromkeys((*blocking, *find_holding_gates(spec, status))))
     starved = () if blocking else _find_starved_gates(spec, status, awaited)
     unconfirmed = _find_unconfirmed_gates(spec, status)
     return tuple(dict.fromkeys((*blocking, *find_concerns(spec, status), *starved, *unconfirmed)))

@@ -1,4 +1,4 @@
-"""Defaults for `maxBurst`, `confirmBursts`, `detectLateHarm` and the `labels` of Paired gates.
+"""Defaults for the gate fields on bursts, late harm and suspicion, and for Paired `labels`.
 
 Like the built-in guardrails, they are filled in before a pass is recorded. Earlier records lack
 these fields, and replay with the tests that decided them.
@@ -7,7 +7,12 @@ these fields, and replay with the tests that decided them.
 from collections.abc import Collection
 from functools import lru_cache
 
-from sluice_core.api.metric import BURST_METRICS, DEFAULT_MAX_BURST, LATE_HARM_METRICS
+from sluice_core.api.metric import (
+    BURST_METRICS,
+    DEFAULT_MAX_BURST,
+    LABEL_METRICS,
+    LATE_HARM_METRICS,
+)
 from sluice_core.api.v1alpha1 import Gate, Spec
 
 from sluice_operator.rollout.gates import build_hypotheses, can_tally, has_constant_limit
@@ -47,6 +52,8 @@ def fill_gate(gate: Gate) -> Gate:
         defaults["confirm_bursts"] = True
     if gate.detect_late_harm is None and gate.metric in LATE_HARM_METRICS:
         defaults["detect_late_harm"] = True
+    if gate.hold_on_suspicion is None and gate.metric in LABEL_METRICS:
+        defaults["hold_on_suspicion"] = True
     return gate.model_copy(update=defaults)
 
 

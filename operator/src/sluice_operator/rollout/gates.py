@@ -240,6 +240,8 @@ def format_unproven(status: Status, names: Iterable[str]) -> str:
 def _hint_evidence(state: GateState | None) -> str:
     if state is None:
         return ""
+    if state.suspects_harm:
+        return f"suspects harm; {summarize(state.test, state.evidence)}"
     if state.evidence.verdict is Verdict.SAFE and state.evidence.review.basis:
         return "Safe, but the models differ too much to leave the other gates without labels"
     if state.evidence.verdict is Verdict.SAFE:

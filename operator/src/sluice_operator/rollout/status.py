@@ -26,7 +26,7 @@ from sluice_core.types import (
 from sluice_operator.judge.backtest import count_labels
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
-from sluice_operator.judge.late_harm import SUSPICIOUS_E
+from sluice_operator.judge.late_harm import HOLDING_E, SUSPICIOUS_E
 from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.judge.pairs.review_update import ENOUGH_ROWS
 
@@ -201,6 +201,13 @@ class GateState:
                 labels < max(self.test.min_samples, ENOUGH_ROWS) or paired.loss <= self.test.margin
             )
         return live.e_harm <= SUSPICIOUS_E and paired.concern in {None, Concern.SUSPECTED}
+
+    @property
+    def suspects_harm(self) -> bool:
+        """Whether live traffic gave strong evidence of harm that is neither proven nor cleared."""
+        live = self.evidence
+        is_open = live.e_harm > SUSPICIOUS_E and live.verdict is not Verdict.HARM
+        return is_open and live.e_harm_max > HOLDING_E
 
     @property
     def deciding(self) -> "GateState":

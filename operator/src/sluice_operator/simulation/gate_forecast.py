@@ -24,7 +24,12 @@ from sluice_operator.judge.e_values import (
 )
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import ABSOLUTE, REJECTIONS, GateHypotheses
-from sluice_operator.judge.late_harm import SUSPICIOUS_E, accumulate_late_bets, log_late_e_value
+from sluice_operator.judge.late_harm import (
+    HOLDING_E,
+    SUSPICIOUS_E,
+    accumulate_late_bets,
+    log_late_e_value,
+)
 from sluice_operator.judge.paired_accuracy import PairedAccuracyTest
 from sluice_operator.judge.rate import RateTest
 from sluice_operator.judge.ratio import RatioTest
@@ -116,7 +121,7 @@ def _list_findings(state: GateState) -> tuple[object, ...]:
     evidence = state.evidence
     is_confirmed = _may_confirm(state) and is_safe_despite_bursts(state.test, evidence)
     concern = evidence.paired.concern if evidence.paired else None
-    return evidence.verdict, bool(state.error), is_confirmed, concern
+    return evidence.verdict, bool(state.error), is_confirmed, concern, state.suspects_harm
 
 
 def _may_confirm(state: GateState) -> bool:
@@ -183,6 +188,11 @@ class VectorizedForecast:
             Verdict.SAFE: harmful,
             Verdict.INCONCLUSIVE: harmful | (enough & exceeds_threshold(log_safe, test.alpha_safe)),
         }[evidence.verdict]
+        e_harm = _e_values(log_harm)
+        if evidence.verdict is not Verdict.HARM:
+            peaks = np.maximum(np.maximum.accumulate(e_harm), evidence.e_harm_max)
+            suspects = (e_harm > SUSPICIOUS_E) & (peaks > HOLDING_E)
+            changes = changes | (suspects != now.suspects_harm)
         if _may_confirm(now):
             changes = changes | _find_proof_changes(now, counts)
         return cls(
@@ -190,7 +200,7 @@ class VectorizedForecast:
             window_of=window_of,
             harm=harm,
             safe=safe,
-            e_harm=_e_values(log_harm),
+            e_harm=e_harm,
             e_safe=_e_values(log_safe),
             optional=optional | bets,
             next_change=int(changes.argmax()) + 1 if changes.any() else len(rows) + 1,

@@ -14,7 +14,7 @@ from sluice_core.types import Observation, ServingStatus, Verdict
 from sluice_operator.judge.pairs.review_findings import describe_need
 from sluice_operator.message import Message
 from sluice_operator.rollout.backtest_findings import summarize_backtest
-from sluice_operator.rollout.concerns import find_open_gates
+from sluice_operator.rollout.concerns import find_holding_gates, find_open_gates
 from sluice_operator.rollout.gates import (
     find_blocking,
     find_objectives,
@@ -200,10 +200,13 @@ def _run_pause(spec: Spec, status: Status, step: Step, now: datetime) -> RuleRes
         )
         return pause_rollout(status, now, PauseReason.STEP, message)
     left = step.pause.duration - status.time_in_step(now)
-    if left <= timedelta(0):
-        return _finish_step(spec, status, step, now)
-    text = f"Pausing for another {format_time_left(left)}"
-    return stay(status, Message("Pausing", text, seconds=left.total_seconds()))
+    if left > timedelta(0):
+        text = f"Pausing for another {format_time_left(left)}"
+        return stay(status, Message("Pausing", text, seconds=left.total_seconds()))
+    if holding := find_holding_gates(spec, status):
+        message = _format_timeout(format_unproven(status, holding), step.pause.duration)
+        return pause_rollout(status, now, PauseReason.INCONCLUSIVE, message)
+    return _finish_step(spec, status, step, now)
 
 
 def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
@@ -229,11 +232,16 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         text += f"; {format_time_left(left)} left"
         message = Message("WaitingForGates", text, seconds=left.total_seconds(), detail=gates)
         return stay(status, message)
+    action = analysis.on_inconclusive
+    is_held = action is OnInconclusive.PROCEED and find_holding_gates(spec, status)
+    if is_held or set(missing).isdisjoint(analysis.gates):
+        action = OnInconclusive.PAUSE
+    return _end_undecided(spec, status, now, action, _format_timeout(gates, limit))
+
+
+def _format_timeout(gates: str, limit: timedelta) -> Message:
     text = f"No verdict within {format_duration(limit)} from {gates}"
-    message = Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
-    is_awaited = not set(missing).isdisjoint(analysis.gates)
-    action = analysis.on_inconclusive if is_awaited else OnInconclusive.PAUSE
-    return _end_undecided(spec, status, now, action, message)
+    return Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
 
 
 def _run_backtest(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:

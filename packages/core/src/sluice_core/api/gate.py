@@ -230,6 +230,9 @@ class Gate(ApiModel):
     """Whether half of `alpha` is reserved for harm that begins during the rollout. Default: true.
     Available for the metrics of `maxBurst`, for those of `by`, and for BusinessKPI and
     FeatureSkew."""
+    hold_on_suspicion: bool | None = None
+    """Whether analysis steps and timed pauses wait while the gate suspects harm: its e-value has
+    exceeded 10, and is still above 2. Default: true for the metrics of `by`, false for others."""
     on_harm: OnHarm | None = None
     """Action when the gate proves harm. Default: Rollback."""
     on_no_data: OnNoData = OnNoData.HOLD
@@ -240,7 +243,7 @@ class Gate(ApiModel):
         """Omit newer fields that are unset, because saved rehearsals are keyed by the `repr`."""
         given = super().__repr_args__()
         newer = {"by", "error", "tolerance", "max_burst", "detect_late_harm"}
-        newer |= {"positive", "costs", "confirm_bursts", "on_harm"}
+        newer |= {"positive", "costs", "confirm_bursts", "hold_on_suspicion", "on_harm"}
         return [(name, value) for name, value in given if name not in newer or value is not None]
 
 

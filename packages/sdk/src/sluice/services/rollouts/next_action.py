@@ -168,8 +168,15 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
         yield NextAction(f"{sent}, and submit their labels", ("ledger", "label", "FILE"))
     if empty and (spent >= FIRST_REQUEST_SECONDS or status.get("pause")):
         yield NextAction("make sure that the deployment receives requests")
-    if status.get("code") == PauseReason.INCONCLUSIVE:
-        words = ("rollout", "resume", snapshot.view["name"])
+    yield from _extend_wait(status, snapshot.view["name"])
+
+
+def _extend_wait(status: Object, name: str) -> Iterator[NextAction]:
+    is_paused = status.get("code") == PauseReason.INCONCLUSIVE
+    if is_paused:
+        words = ("rollout", "resume", name)
         yield NextAction("abort the rollout, or give the gates more time", words)
     if any(map(suspects_harm, status.get("gates", ()))):
         yield NextAction("submit more labels", ("ledger", "label", "FILE"))
+        if is_paused:
+            yield NextAction("continue despite the suspicion", ("rollout", "accept", name))
