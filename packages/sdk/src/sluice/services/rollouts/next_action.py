@@ -7,6 +7,7 @@ from typing import Final
 
 from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
+from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels, suspects_harm
@@ -173,10 +174,11 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
 
 def _extend_wait(status: Object, name: str) -> Iterator[NextAction]:
     is_paused = status.get("code") == PauseReason.INCONCLUSIVE
+    accepted = status.get("accepted", ())
+    suspecting = (one["name"] for one in status.get("gates", ()) if suspects_harm(one))
+    if any(f"{gate}/{Concern.SUSPECTED}" not in accepted for gate in suspecting):
+        choice = "run `rollout abort` or `rollout accept`, or " if is_paused else ""
+        yield NextAction(f"{choice}submit more labels", ("ledger", "label", "FILE"))
     if is_paused:
         words = ("rollout", "resume", name)
         yield NextAction("abort the rollout, or give the gates more time", words)
-    if any(map(suspects_harm, status.get("gates", ()))):
-        yield NextAction("submit more labels", ("ledger", "label", "FILE"))
-        if is_paused:
-            yield NextAction("continue despite the suspicion", ("rollout", "accept", name))
