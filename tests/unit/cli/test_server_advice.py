@@ -54,6 +54,29 @@ def test_suspected_harm_calls_for_more_labels(site):
     assert "Submit more labels" in read(site, PAGE)
 
 
+@pytest.mark.parametrize(
+    ("step", "command", "page"),
+    [
+        ({"approval": {}}, "check its evidence before", "Check its evidence before"),
+        ({"pause": {}}, "check its evidence before", "Check its evidence before"),
+        ({"pause": {"duration": "3s"}}, "or `rollout accept`, or submit", "accept the risk"),
+    ],
+    ids=["approval", "pause", "timed pause"],
+)
+def test_nothing_advises_to_continue_while_harm_is_nearly_proven(site, step, command, page):
+    steps = [step, {"analysis": {"gates": ["quality"]}}]
+    gates = [{"name": "quality", "metric": "Accuracy", "comparison": "Paired"}]
+    site.apply("3", strategy={"type": "Shadow", "steps": steps}, gates=gates)
+    ids, truth = site.draw(2000, error_rate=0)
+    site.log("1", ids, truth ^ (ids % 49 == 1))
+    site.log("3", ids, truth ^ (ids % 29 == 0), mirrored=True)
+    site.run()
+    site.run(2)
+    site.run(2)
+    assert command in run(site, "rollout get fraud")
+    assert page in read(site, PAGE)
+
+
 def test_retraining_is_left_to_the_owner_of_the_server(site):
     assert "cannot retrain" in run(site, "retrain fraud")
     assert "cannot retrain" in read(site, f"{PAGE}/monitor")

@@ -90,7 +90,7 @@ def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
         "minSamples": test.min_samples,
         "timeoutSeconds": round(find_time_limit(spec, analysis).total_seconds()),
     }
-    if not state.suspects_harm and (code := _find_need(state)):
+    if code := _find_need(state):
         wait["code"] = code
     keeps_evidence = evidence.paired or counts_users_once(state)
     began_earlier = keeps_evidence and any(one.analysis or one.pause for one in plan[: status.step])
@@ -101,12 +101,13 @@ def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
 
 def _find_need(state: GateState) -> str:
     past = state.backtest
+    is_safe = state.evidence.verdict is Verdict.SAFE and not state.suspects_harm
     needs = {
         "LabelMismatch": describe_mismatch(state.test, state.evidence),
         "DominantUser": is_dominated(state),
         "LivePairs": past and past.is_safe and past.matches_live is None,
-        "OtherGates": state.evidence.verdict is Verdict.SAFE and state.evidence.review.basis,
-        "Bursts": state.evidence.verdict is Verdict.SAFE,
+        "OtherGates": is_safe and state.evidence.review.basis,
+        "Bursts": is_safe,
         "Users": counts_users_once(state) or state.by_user,
     }
     return next((code for code, holds in needs.items() if holds), "")

@@ -31,7 +31,7 @@ FINDINGS = {
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
     Concern.NO_ANCHOR: "cannot compare the candidate with the best earlier model",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
-    Concern.SUSPECTED: "suspects harm or a trade-off, and needs more labels",
+    Concern.SUSPECTED: "suspects harm or a trade-off, and needs more data",
 }
 Concerns = Mapping[str, Concern]
 """Concerns by the name of their gate."""
@@ -46,7 +46,8 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
         return Concern.HARM
     if state.evidence.paired and state.evidence.paired.concern:
         return state.evidence.paired.concern
-    return Concern.SUSPECTED if gate.hold_on_suspicion and state.suspects_harm else None
+    holds = gate.hold_on_suspicion and gate.role is not GateRole.OBSERVE
+    return Concern.SUSPECTED if holds and state.suspects_harm else None
 
 
 def find_concerns(spec: Spec, status: Status, *ignored: Concern) -> Concerns:

@@ -240,8 +240,8 @@ def format_unproven(status: Status, names: Iterable[str]) -> str:
 def _hint_evidence(state: GateState | None) -> str:
     if state is None:
         return ""
-    if state.suspects_harm:
-        return f"suspects harm; {summarize(state.test, state.evidence)}"
+    if state.evidence.verdict is Verdict.SAFE and state.suspects_harm:
+        return _hint_suspicion(state)
     if state.evidence.verdict is Verdict.SAFE and state.evidence.review.basis:
         return "Safe, but the models differ too much to leave the other gates without labels"
     if state.evidence.verdict is Verdict.SAFE:
@@ -250,7 +250,15 @@ def _hint_evidence(state: GateState | None) -> str:
     past = state.backtest
     if past and past.is_safe and past.matches_live is None:
         return describe_live_check(state)
-    return "; ".join(filter(None, (describe_live_check(state), _hint_labels(state), hint)))
+    hints = (describe_live_check(state), _hint_labels(state), hint, _hint_suspicion(state))
+    return "; ".join(filter(None, hints))
+
+
+def _hint_suspicion(state: GateState) -> str:
+    paired = state.evidence.paired
+    if paired and paired.concern is Concern.SUSPECTED:
+        return f"suspects harm or a trade-off; {summarize(state.test, state.evidence)}"
+    return f"suspects harm; {summarize(state.test, state.evidence)}" if state.suspects_harm else ""
 
 
 def describe_live_check(state: GateState) -> str:
@@ -280,8 +288,8 @@ def _hint_labels(state: GateState) -> str:
         return ""
     if problem := describe_label_problem(state.test, state.evidence):
         return problem
-    if (paired := state.evidence.paired) and paired.concern is Concern.SUSPECTED:
-        return f"suspects harm or a trade-off; {summarize(state.test, state.evidence)}"
+    if _hint_suspicion(state):
+        return ""
     if state.evidence.samples or state.evidence.review.labels:
         return describe_gaps(state.test, state.evidence, with_thin=False)
     if waiting := state.evidence.pairs.unlabelled:

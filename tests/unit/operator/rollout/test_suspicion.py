@@ -91,9 +91,26 @@ def test_a_timeout_never_proceeds(action):
 
 
 def test_a_safe_verdict_does_not_outweigh_a_later_suspicion():
-    plan = build_spec({"analysis": {"gates": ["errors", "quality"]}})
+    analysis = {"gates": ["errors", "quality"], "maxDuration": "1h", "onInconclusive": "Rollback"}
+    plan = build_spec({"analysis": analysis})
     held = settle(plan, set_evidence(build_status(plan), verdict=Verdict.SAFE))
     assert (held.weight, "suspects harm" in held.message) == (10, True)
+    late = replace(held, step_since=NOW - timedelta(hours=2))
+    assert settle(plan, late).pause.reason is PauseReason.INCONCLUSIVE
+    undecided = set_evidence(late, verdict=Verdict.INCONCLUSIVE)
+    assert decide(plan, undecided, sight()).status.phase is Phase.ROLLING_BACK
+
+
+def test_an_approval_step_warns():
+    plan = build_spec({"approval": {}})
+    assert "first check quality (suspects harm;" in settle(plan, build_status(plan)).message
+
+
+@pytest.mark.parametrize(("mirror", "accepted"), [(100, ("quality/Suspected",)), (0, ())])
+def test_skipping_accepts_only_the_suspicion_of_a_shadow(mirror, accepted):
+    plan = build_spec()
+    after = settle(plan, build_status(plan, mirror=mirror), ActionVerb.SKIP_STEP)
+    assert (after.weight, after.accepted) == (50, accepted)
 
 
 def test_a_timed_pause_becomes_inconclusive_until_the_suspicion_is_resolved():
@@ -101,8 +118,8 @@ def test_a_timed_pause_becomes_inconclusive_until_the_suspicion_is_resolved():
     held = settle(plan, build_status(plan))
     assert (held.weight, held.pause.reason) == (10, PauseReason.INCONCLUSIVE)
     assert settle(plan, set_evidence(held, e_harm=3.0)).pause == held.pause
-    assert settle(plan, set_evidence(held, e_harm=1.5)).pause is None
-    assert settle(plan, held, ActionVerb.ACCEPT).pause is None
+    assert settle(plan, set_evidence(held, e_harm=1.5)).weight == 50
+    assert settle(plan, held, ActionVerb.ACCEPT).weight == 50
     proven = set_evidence(held, e_harm=600.0, verdict=Verdict.HARM)
     assert decide(plan, proven, sight()).status.phase is Phase.ROLLING_BACK
 

@@ -15,6 +15,7 @@ from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.concerns import (
     accept_concerns,
     find_concerns,
+    find_holding_gates,
     find_open_gates,
     format_concerns,
 )
@@ -252,7 +253,10 @@ def _add_cause(
     cause = _format_cause(action)
     message = Message("SteppedByHand", cause + without, gates=left, detail=cause)
     stepped = with_event(status, seen.now, "SteppedByHand", message)
-    accepted = accept_concerns(result.status, find_concerns(spec, status, Concern.SUSPECTED))
+    concerns = dict(find_concerns(spec, status, Concern.SUSPECTED))
+    if status.mirror and not result.status.mirror:  # no further pairs could clear a suspicion
+        concerns = dict.fromkeys(find_holding_gates(spec, status), Concern.SUSPECTED) | concerns
+    accepted = accept_concerns(result.status, concerns)
     return RuleResult(status=accepted, events=(*stepped.events, *result.events))
 
 
@@ -340,8 +344,15 @@ def hold_while_paused(spec: Spec, status: Status, seen: Observation) -> RuleResu
             f"Resumed, because the cause of the pause ({reason}) is resolved",
             reason=reason,
         )
-        return resume_rollout(status, seen, message)
+        resumed = resume_rollout(status, seen, message)
+        if reason is PauseReason.INCONCLUSIVE and _is_at_pause(spec, status):  # its time is over
+            return replace(resumed, status=replace(resumed.status, step_since=status.step_since))
+        return resumed
     return stay(status, status.pause.message)
+
+
+def _is_at_pause(spec: Spec, status: Status) -> bool:
+    return any(step.pause for step in spec.strategy.plan[status.step : status.step + 1])
 
 
 def _is_pause_over(spec: Spec, status: Status) -> bool:

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from types import MappingProxyType
 
 from sluice_core.api.scalars import format_duration
-from sluice_core.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
+from sluice_core.api.v1alpha1 import AnalysisStep, OnInconclusive, OnNoData, OnTimeout, Spec, Step
 from sluice_core.backtest import WAITING
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, ServingStatus, Verdict
@@ -19,6 +19,7 @@ from sluice_operator.rollout.gates import (
     find_blocking,
     find_objectives,
     find_time_limit,
+    find_unproven,
     format_unproven,
 )
 from sluice_operator.rollout.reviews import find_requesting_gate
@@ -194,10 +195,8 @@ def _finish_step(spec: Spec, status: Status, step: Step, now: datetime) -> RuleR
 def _run_pause(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
     assert step.pause is not None
     if step.pause.duration is None:
-        message = Message(
-            "WaitingForResume",
-            "Paused by a step without a duration; continue with `sluice rollout resume`",
-        )
+        text = "Paused by a step without a duration; continue with `sluice rollout resume`"
+        message = Message("WaitingForResume", text)
         return pause_rollout(status, now, PauseReason.STEP, message)
     left = step.pause.duration - status.time_in_step(now)
     if left > timedelta(0):
@@ -232,11 +231,21 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         text += f"; {format_time_left(left)} left"
         message = Message("WaitingForGates", text, seconds=left.total_seconds(), detail=gates)
         return stay(status, message)
-    action = analysis.on_inconclusive
-    is_held = action is OnInconclusive.PROCEED and find_holding_gates(spec, status)
-    if is_held or set(missing).isdisjoint(analysis.gates):
-        action = OnInconclusive.PAUSE
+    action = _choose_timeout_action(spec, status, analysis, missing)
     return _end_undecided(spec, status, now, action, _format_timeout(gates, limit))
+
+
+def _choose_timeout_action(
+    spec: Spec, status: Status, analysis: AnalysisStep, missing: tuple[str, ...]
+) -> OnInconclusive:
+    """`onInconclusive` applies to the step's own undecided gates, and never skips a suspicion."""
+    holding = find_holding_gates(spec, status)
+    if holding and analysis.on_inconclusive is OnInconclusive.PROCEED:
+        return OnInconclusive.PAUSE
+    undecided = {*missing} - {*holding} | {*find_unproven(status, holding)}
+    return (
+        OnInconclusive.PAUSE if undecided.isdisjoint(analysis.gates) else analysis.on_inconclusive
+    )
 
 
 def _format_timeout(gates: str, limit: timedelta) -> Message:
@@ -278,12 +287,10 @@ def _run_approval(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
     approval = step.approval
     assert approval is not None
     if approval.timeout is None or status.time_in_step(now) < approval.timeout:
-        return stay(
-            status,
-            Message(
-                "WaitingForApproval", "Waiting for approval; approve with `sluice rollout promote`"
-            ),
-        )
+        text = "Waiting for approval; approve with `sluice rollout promote`"
+        if holding := find_holding_gates(spec, status):
+            text += f"; first check {format_unproven(status, holding)}"
+        return stay(status, Message("WaitingForApproval", text))
     text = f"The rollout was not approved within {format_duration(approval.timeout)}"
     message = Message("Unapproved", text, limit=approval.timeout.total_seconds())
     if approval.on_timeout is OnTimeout.ROLLBACK:

@@ -14,6 +14,7 @@ from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.gate_line import needs_labels, suspects_harm
 from sluice.services.rollouts.log_only import advise_on_logs
+from sluice.services.rollouts.next_action import CONSENT_CODES
 from sluice.services.rollouts.routes import count_unfinished_reviews
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
 from sluice.services.rollouts.view import (
@@ -105,6 +106,11 @@ def _advise_on_rollout(status: Status, tiles: Sequence[GateTile], *, is_calm: bo
         return Advice(text=text, link="cause")
     if not status.on_trial:
         return Advice()
+    doubt = _describe_suspicion(status, tiles)
+    return Advice(text=doubt) if doubt else _advise_on_step(status, tiles, is_calm=is_calm)
+
+
+def _advise_on_step(status: Status, tiles: Sequence[GateTile], *, is_calm: bool) -> Advice:
     remedy = next((one.line.remedy for one in tiles if one.line.remedy), "")
     fix = remedy and f"To get a verdict, {remedy}."
     if status.pause is not None:
@@ -114,6 +120,17 @@ def _advise_on_rollout(status: Status, tiles: Sequence[GateTile], *, is_calm: bo
         return _PAUSES.get(status.pause.reason, Advice(text=fix, offer="resume"))
     usual = Advice(text=fix or (_describe_wait(status, tiles) if is_calm else ""))
     return _DIAGNOSE if status.blind_since else _WAITS.get(get_code(status.message), usual)
+
+
+def _describe_suspicion(status: Status, tiles: Sequence[GateTile]) -> str:
+    """Return what replaces the advice to continue while a gate suspects harm."""
+    code = get_code(status.message)
+    if not suspects_harm((one.status for one in tiles), status.accepted):
+        return ""
+    if code == PauseReason.INCONCLUSIVE:
+        return "A gate suspects harm. Submit more labels, accept the risk, or abort the rollout."
+    is_asked = code in CONSENT_CODES
+    return "A gate suspects harm. Check its evidence before you continue." if is_asked else ""
 
 
 def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
@@ -129,7 +146,7 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
         if all(map(needs_labels, empty)):
             return f"Make sure that clients send requests or batches{labels}."
         return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
-    if any(suspects_harm(one.status) for one in tiles):
+    if suspects_harm((one.status for one in tiles), status.accepted):
         return "Submit more labels with `sluice ledger label FILE`."
     is_open = status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits)
     return "" if is_open else "No action is needed. The rollout continues automatically."

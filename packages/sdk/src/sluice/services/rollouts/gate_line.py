@@ -1,6 +1,6 @@
 """One short line about a gate, without statistics, for terminals and the console."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -171,9 +171,13 @@ def needs_labels(gate: Fields) -> bool:
     return gate.get("metric") in TALLY_METRICS - {Metric.PREDICTED_TOTAL}
 
 
-def suspects_harm(gate: Fields) -> bool:
+def suspects_harm(gates: Iterable[Fields], accepted: Collection[str]) -> bool:
     """Return whether a gate holds the rollout until more labels confirm or clear a suspicion."""
-    return needs_labels(gate) and gate.get("concern") == Concern.SUSPECTED
+    return any(
+        needs_labels(gate) and f"{gate['name']}/{Concern.SUSPECTED}" not in accepted
+        for gate in gates
+        if gate.get("concern") == Concern.SUSPECTED and gate.get("role") != GateRole.OBSERVE
+    )
 
 
 def _find_unit(gate: Fields) -> str:

@@ -7,7 +7,6 @@ from typing import Final
 
 from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
-from sluice_operator.judge.pair_evidence import Concern
 from sluice_operator.rollout.status import PauseReason
 
 from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels, suspects_harm
@@ -33,6 +32,8 @@ class NextAction:
 FIRST_REQUEST_SECONDS: Final = 10.0
 """How long a step may count no requests before that needs an action."""
 WAIT: Final = NextAction("wait; Sluice continues automatically")
+CONSENT_CODES: Final = frozenset({"WaitingForApproval", "WaitingForResume", "Unapproved"})
+"""The status codes of steps that only a user ends."""
 _RESUME: Final = ("when you are ready, continue the rollout", "rollout resume")
 _APPROVE: Final = ("if the candidate may continue, approve this step", "rollout promote")
 _ACTIONS: Final[dict[str, tuple[str, str]]] = {
@@ -134,6 +135,7 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if describe_sign_off(status):
         words = ("approve", name, "--role", "tester", "--reason", "TEXT")
         yield NextAction("try the candidate, and then sign off", words)
+    yield from _question_consent(status, name)
     phase = view["phase"] if snapshot.is_settled else ""
     code = "" if status.get("retreat") else status.get("code")  # the cause of the rollback
     for key in ((status.get("pause") or {}).get("reason"), phase, code):
@@ -147,6 +149,13 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if is_unmet and not view["candidate"] and approved.get("reason") != "Frozen":
         withdraw = NextAction("apply the earlier spec. For the approvers' reasons", review.words)
         yield withdraw if is_change_rejected(view) else review
+
+
+def _question_consent(status: Object, name: str) -> Iterator[NextAction]:
+    is_suspected = suspects_harm(status.get("gates", ()), status.get("accepted", ()))
+    if is_suspected and status.get("code") in CONSENT_CODES:
+        text = "a gate suspects harm, so check its evidence before you continue"
+        yield NextAction(text, ("rollout", "get", name, "--verbose"))
 
 
 def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[NextAction]:
@@ -174,9 +183,7 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
 
 def _extend_wait(status: Object, name: str) -> Iterator[NextAction]:
     is_paused = status.get("code") == PauseReason.INCONCLUSIVE
-    accepted = status.get("accepted", ())
-    suspecting = (one["name"] for one in status.get("gates", ()) if suspects_harm(one))
-    if any(f"{gate}/{Concern.SUSPECTED}" not in accepted for gate in suspecting):
+    if suspects_harm(status.get("gates", ()), status.get("accepted", ())):
         choice = "run `rollout abort` or `rollout accept`, or " if is_paused else ""
         yield NextAction(f"{choice}submit more labels", ("ledger", "label", "FILE"))
     if is_paused:

@@ -22,7 +22,7 @@ _CONCERNS: Mapping[str, str] = {
     Concern.NO_ANCHOR: "No anchor",
     Concern.CUMULATIVE_LOSS: "Cumulative loss",
     Concern.WITHDRAWN: "No longer Safe",
-    Concern.SUSPECTED: "Needs more labels",
+    Concern.SUSPECTED: "Harm suspected",
 }
 """The label of each concern that is not a trade-off."""
 _NO_STABLE = "NoStableRevision"
