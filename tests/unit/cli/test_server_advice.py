@@ -69,7 +69,7 @@ def test_nothing_advises_to_continue_while_harm_is_nearly_proven(site, step, com
     site.apply("3", strategy={"type": "Shadow", "steps": steps}, gates=gates)
     ids, truth = site.draw(2000, error_rate=0)
     site.log("1", ids, truth ^ (ids % 49 == 1))
-    site.log("3", ids, truth ^ (ids % 29 == 0), mirrored=True)
+    site.log("3", ids, truth ^ (ids % 25 == 0), mirrored=True)
     site.run()
     site.run(2)
     site.run(2)

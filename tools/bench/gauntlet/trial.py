@@ -20,6 +20,8 @@ SLOW_START_REQUESTS: Final = 10
 """Sent at the lower rate, so that requests do not queue behind the candidate's first one."""
 WARM_UP_REQUESTS: Final = 100
 MAX_ATTEMPTS: Final = 3
+SETTLING_SECONDS: Final = 180
+"""After this long without a label, a suspicion can be neither proven nor cleared."""
 _DATATYPES: Final = {"b": "BOOL", "i": "INT64", "f": "FP64"}
 _CHECKS: Final = {
     "Accuracy": "quality",
@@ -134,10 +136,12 @@ def _drive(
     """Send requests until there is a verdict. Each row is labelled only once."""
     result = Result(kind=candidate.kind, dataset=candidate.dataset.name, truth=candidate.truth)
     start, is_fault_on = time.monotonic(), False
-    skipped = None
+    skipped, labelled_at = None, start
     while time.monotonic() - start < pace.max_seconds:
         view = installation.views[client.deployment]
         _record_status(result, view, candidate)
+        if time.monotonic() - labelled_at > SETTLING_SECONDS:
+            _record_suspicion(result, view)
         if result.outcome != UNDECIDED:
             break
         if not is_fault_on and result.peak_weight >= candidate.fault_weight:
@@ -152,7 +156,7 @@ def _drive(
         result.failed_requests += status != 200
         if status == 200 and number < len(client.rows):
             installation.labels.put((request_id, client.rows[number][candidate.dataset.target]))
-            result.labels += 1
+            result.labels, labelled_at = result.labels + 1, time.monotonic()
             result.shadow_labels += not result.peak_weight
         interval = pace.get_interval(client.deployment, view["weight"])
         interval *= 1 if view["weight"] else slowdown
@@ -187,6 +191,13 @@ def _record_status(result: Result, view: View, candidate: Candidate) -> None:
         elif "TradeOff" in reasons:  # a guardrail for the model's objective proved harm
             result.gate = ", ".join(re.findall(r"\bgate ([\w-]+) proved", view["message"]))
             result.check = "quality"
+
+
+def _record_suspicion(result: Result, view: View) -> None:
+    """Count the candidate as held if only a user can end its step. That saves the time limit."""
+    names = [one["name"] for one in view["gates"] if one.get("concern") == "Suspected"]
+    if names and result.outcome == UNDECIDED and view["phase"] == "Progressing":
+        result.outcome, result.gate, result.check = HELD, ", ".join(names), "quality"
 
 
 def _find_deciding_gate(view: View) -> tuple[str, str]:
