@@ -31,7 +31,7 @@ class Result:
     gate: str = ""
     """The name of the gate that stopped the candidate, or `compatibility`."""
     check: str = ""
-    """What that gate checks: quality, segment, compatibility, rejections, latency or errors."""
+    """Quality, segment, compatibility, rejections, latency, errors or overload."""
     cause: str = ""
     requests: int = 0
     failed_requests: int = 0

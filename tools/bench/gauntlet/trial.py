@@ -164,6 +164,8 @@ def _drive(
             max(0, (1 / IDLE_RATE if number < SLOW_START_REQUESTS else interval) - seconds)
         )
     result.seconds = round(time.monotonic() - start)
+    if result.check == "errors" and result.peak_weight < candidate.fault_weight:
+        result.check = "overload"  # its fault had not begun
     return result
 
 
