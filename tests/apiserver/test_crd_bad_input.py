@@ -45,7 +45,7 @@ MODEL = {
     "secretName": "s3.credentials",
 }
 GATE = {"alpha": "0.01", "alphaSafe": "0.05", "minSamples": 200, "onNoData": "Pause"}
-BURSTS = {"maxBurst": 5, "detectLateHarm": True, "confirmBursts": True}
+BURSTS = {"maxBurst": 5, "detectLateHarm": True, "confirmBursts": True, "holdOnSuspicion": True}
 CANARY = deployment(
     backend={"type": "SeldonV2", "isolation": "Shared", "server": "mlserver", "ingress": "Istio"},
     model=MODEL,
