@@ -1,6 +1,7 @@
 """The fast path for records accepts only what the column parsers accept, with equal results."""
 
 import numpy as np
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 from sluice_package.portable.column_parser import ColumnRule, parser_for
@@ -26,3 +27,15 @@ def test_records_are_parsed_like_columns(change, before):
     for rule in map(ColumnRule.from_dict, COLUMNS if found else ()):
         expected = parser_for(rule)([one[rule.name] for one in records])
         np.testing.assert_array_equal(found[rule.name], expected, strict=True)
+
+
+@pytest.mark.parametrize("name", ["a", "b", "c"])
+@pytest.mark.parametrize(
+    "value", [0, -1, 7, 7.0, 0.5, -0.0, True, None, "1", 2**53 - 1, 2**53, 10**400, np.nan, np.inf]
+)
+def test_one_record_is_parsed_like_two(name, value):
+    record = GOOD | {name: value}
+    one, two = (TableParser(COLUMNS).parse_records([record] * rows) for rows in (1, 2))
+    assert (one is None) == (two is None)
+    for column in one or ():
+        np.testing.assert_array_equal(one[column], two[column][:1], strict=True)

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from itertools import chain, compress, starmap
-from operator import itemgetter
+from operator import itemgetter, le
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -25,6 +25,7 @@ from .spelling import find_spelling
 MAX_BLOCK_ROWS = 256
 """Up to this many rows, the overhead of a numpy call exceeds the cost of processing the values."""
 _FEW_ROWS = 16
+_PRESENT_NUMBERS = frozenset({int, float})
 MAX_EXACT_INTEGER = 2**53 - 1
 NO_ROWS = "has no rows; send at least one"
 Values: TypeAlias = Mapping[str, list[Any]]
@@ -187,8 +188,10 @@ class _NumberBlock:
         self._pack = struct.Struct(f"{len(rules)}d").pack
         bounds = np.array([_find_bounds(one) for one in rules], dtype=np.float64).reshape(-1, 2)
         self._lowest, self._highest = bounds[:, :1].copy(), bounds[:, 1:].copy()
+        self._lowest_row, self._highest_row = bounds.T.tolist()
         self._nullable = np.array([[one.nullable] for one in rules])
-        self._whole = np.flatnonzero([one.type == "integer" for one in rules])
+        self._is_whole = [one.type == "integer" for one in rules]
+        self._whole = np.flatnonzero(self._is_whole)
 
     def parse(self, values: Values) -> Array | None:
         """Return one float64 row per numeric column, or None to defer to the column parsers."""
@@ -207,6 +210,8 @@ class _NumberBlock:
         """Like `parse`, for one mapping per row. An absent field raises KeyError."""
         if (pick := self._pick) is None:
             return None
+        if len(records) == 1 and self._is_plain_row(row := pick(records[0])):
+            return np.ndarray((len(row), 1), buffer=bytearray(self._pack(*row)))
         try:
             packed = bytearray().join(starmap(self._pack, map(pick, records)))
         except (struct.error, OverflowError):  # null, or not a number
@@ -219,6 +224,15 @@ class _NumberBlock:
             return None
         matrix = np.ascontiguousarray(rows.T)
         return matrix if self._fits(matrix) else None
+
+    def _is_plain_row(self, row: Sequence[Any]) -> bool:
+        """Check one row without numpy, whose calls cost more than these comparisons."""
+        return (
+            _PRESENT_NUMBERS.issuperset(map(type, row))
+            and all(map(le, self._lowest_row, row))
+            and all(map(le, row, self._highest_row))
+            and float not in map(type, compress(row, self._is_whole))
+        )
 
     def _fits(self, matrix: Array) -> bool:
         within = (matrix >= self._lowest) & (matrix <= self._highest)
