@@ -89,7 +89,8 @@ class BatchModel:
         sound = sound.drop(columns=[column.name for column in lookup]) if lookup else sound
         summary = Summary(refused=len(refusals.by_row), refused_columns=refusals.by_column)
         outputs = pa.concat_tables([self.outputs.empty_table(), *self._predict(sound, refusals)])
-        inputs = sound.drop(index=list(refusals.by_row), errors="ignore")
+        refused = list(refusals.by_row)
+        inputs = sound.drop(index=refused, errors="ignore") if refused else sound
         if summarizes and len(inputs):
             confidences = outputs[CONFIDENCE].to_numpy() if self.predictor.has_confidence else None
             predictions = outputs[PREDICTION].to_numpy()

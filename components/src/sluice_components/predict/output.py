@@ -4,6 +4,7 @@ from typing import Final
 
 import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 from sluice_base.text import Text
 
 from sluice_components.predict.answers import Answers
@@ -74,14 +75,14 @@ class OutputTable:
         reasons = pa.array(["; ".join(texts) for texts in refused.values()], pa.string())
         columns = [
             *(fit_column(piece, field) for field in self._kept),
-            *said.take(_invert(answers.inputs.index.tolist(), len(piece))).columns,
+            *said.take(_invert(answers.inputs.index.to_numpy(), len(piece))).columns,
             pa.repeat(self._version, len(piece)),
             reasons.take(_invert(list(refused), len(piece))),
         ]
         return pa.Table.from_arrays(columns, schema=self.schema)
 
 
-def _invert(positions: list[int], rows: int) -> pa.Array:
+def _invert(positions: list[int] | NDArray[np.intp], rows: int) -> pa.Array:
     """Return each row's index in `positions`, or null if it is not there."""
     places = np.full(rows, -1)
     places[positions] = np.arange(len(positions))

@@ -25,7 +25,8 @@ class TableSpool:
             OSError: The folder for temporary files is full.
         """
         content = pa.BufferOutputStream()
-        with pa.ipc.new_stream(content, piece.schema, options=COMPRESSED) as writer:
+        options = None if _is_mostly_floats(piece) else COMPRESSED
+        with pa.ipc.new_stream(content, piece.schema, options=options) as writer:
             writer.write_table(piece)
         self._sizes.append(self._file.write(content.getvalue()))
         self.rows += piece.num_rows
@@ -36,6 +37,12 @@ class TableSpool:
             self._file.seek(offset)
             offset += size
             yield pa.ipc.open_stream(self._file.read(size)).read_all()
+
+
+def _is_mostly_floats(piece: pa.Table) -> bool:
+    """Floats are slow to compress, and shrink much less than text or integers."""
+    floats = sum(one.nbytes for one in piece.columns if pa.types.is_floating(one.type))
+    return bool(2 * floats > piece.nbytes)
 
 
 @contextmanager
