@@ -93,7 +93,7 @@ class Change:
 class _Comparison:
     """The comparison of all stretches with the baseline.
 
-    Shapes: expected, tolerated, beyond, surplus: (stretches, shares); others: (stretches,).
+    Shapes: expected, tolerated, beyond: (stretches, shares); others: (stretches,).
     """
 
     stretches: Stretches
@@ -104,8 +104,6 @@ class _Comparison:
     beyond: Floats
     """Standard errors beyond the tolerated deviation."""
     sizes: Floats
-    surplus: Floats
-    """Standard errors beyond the limit. A positive value raises an alarm."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -156,13 +154,15 @@ class DriftTest:
         after = state.model_copy(
             update={"windows": windows, "dispersion": state.dispersion.add(counts)}
         )
+        seen = self._compare(after)
         # the first check happens only once, so it may use a full day's false alarm budget
-        seen = self._compare(after, passed if state.windows.end else DAY)
-        alarm = _find_alarm(seen, state.alarm)
+        surplus = self._measure_surplus(seen, passed if state.windows.end else DAY)
+        alarm = _find_alarm(seen, surplus, state.alarm)
         cycles = state.cycles
         if not alarm or state.seconds <= LEARNING_SECONDS:
             cycles = cycles.update(seen.found, seen.stretches.seconds, passed)
-        if alarm and state.alarm and (healthy := _count_recovered(alarm, seen, self.min_size)):
+        healthy = alarm and state.alarm and _count_recovered(alarm, seen, surplus, self.min_size)
+        if healthy:
             alarm, windows = None, windows.keep(healthy)
         seconds = state.seconds + passed
         return after.model_copy(
@@ -176,7 +176,7 @@ class DriftTest:
         """
         if state.windows.counts.sum() < MIN_ROWS:
             return None
-        seen = self._compare(state, 0)
+        seen = self._compare(state)
         stretch = _locate_change(seen) if state.alarm else -1
         apart = np.abs(seen.found.shares[stretch] - seen.expected[stretch])
         clarity = apart * np.maximum(seen.beyond[stretch], 1)
@@ -209,7 +209,7 @@ class DriftTest:
         angles[:, :2] = 0  # missing and unseen values are not seasonal
         return angles
 
-    def _compare(self, state: ColumnState, passed: float) -> _Comparison:
+    def _compare(self, state: ColumnState) -> _Comparison:
         stretches, cycles = state.windows.stretches, state.cycles
         weights = np.minimum(state.dispersion.compute_weights(stretches.rows), self.row_weight)
         factor = min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
@@ -218,24 +218,27 @@ class DriftTest:
         tolerated = MARGIN * np.maximum(self._usual, cycles.usual)[find_scales(stretches.seconds)]
         if self.is_seasonal(state):
             tolerated = np.maximum(tolerated, self._bound_seasons(found, stretches.seconds))
-        beyond = (np.abs(found.angles) - tolerated) / found.errors
-        months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
-        alpha = np.outer(months * self.false_alarms / CHANCES, self._weights)
-        least = np.maximum(np.abs(found.angles) - SIZE_ERRORS * found.errors, 0)
-        angles = to_angle(expected) + np.sign(found.angles) * least
-        proven = np.sin(angles / 2) ** 2 - expected
-        is_judged = (stretches.rows >= MIN_ROWS) & (self._sum_moved(proven) >= self.min_size)
-        surplus = beyond + ndtri(np.minimum(alpha / 2, 0.01))
         return _Comparison(
             stretches=stretches,
             weights=weights,
             found=found,
             expected=expected,
             tolerated=tolerated,
-            beyond=beyond,
+            beyond=(np.abs(found.angles) - tolerated) / found.errors,
             sizes=self._sum_moved(found.shares - expected),
-            surplus=np.where(is_judged[:, None], surplus, -np.inf),
         )
+
+    def _measure_surplus(self, seen: _Comparison, passed: float) -> Floats:
+        """Return the standard errors beyond the limit. A positive value raises an alarm."""
+        stretches, found = seen.stretches, seen.found
+        months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
+        alpha = np.outer(months * self.false_alarms / CHANCES, self._weights)
+        least = np.maximum(np.abs(found.angles) - SIZE_ERRORS * found.errors, 0)
+        angles = to_angle(seen.expected) + np.sign(found.angles) * least
+        proven = np.sin(angles / 2) ** 2 - seen.expected
+        is_judged = (stretches.rows >= MIN_ROWS) & (self._sum_moved(proven) >= self.min_size)
+        surplus = seen.beyond + ndtri(np.minimum(alpha / 2, 0.01))
+        return np.where(is_judged[:, None], surplus, -np.inf)
 
     def _deviate(self, counts: Floats, factor: float) -> Deviations:
         """Return the deviations from the nearer baseline, which are zero between the two."""
@@ -303,20 +306,20 @@ def _locate_change(seen: _Comparison) -> int:
     return int(clarity[: longest + 1, share].argmax())
 
 
-def _find_alarm(seen: _Comparison, before: Alarm | None) -> Alarm | None:
-    place = np.unravel_index(seen.surplus.argmax(), seen.surplus.shape)
+def _find_alarm(seen: _Comparison, surplus: Floats, before: Alarm | None) -> Alarm | None:
+    place = np.unravel_index(surplus.argmax(), surplus.shape)
     least = GROWTH * abs(before.angle) if before else 0
-    if seen.surplus[place] <= 0 or abs(seen.found.angles[place]) < least:
+    if surplus[place] <= 0 or abs(seen.found.angles[place]) < least:
         return before
     rows = seen.stretches.rows[place[0]]
     return Alarm(share=int(place[1]), angle=seen.found.angles[place], rows=rows)
 
 
-def _count_recovered(alarm: Alarm, seen: _Comparison, min_size: float) -> int:
+def _count_recovered(alarm: Alarm, seen: _Comparison, surplus: Floats, min_size: float) -> int:
     """Return how many of the newest windows prove recovery, or 0 if the alarm continues."""
     rows, tolerated = seen.stretches.rows, seen.tolerated[:, alarm.share]
     angles = np.sign(alarm.angle) * seen.found.angles[:, alarm.share]
-    is_calm = np.maximum.accumulate(seen.surplus.max(axis=1)) <= 0
+    is_calm = np.maximum.accumulate(surplus.max(axis=1)) <= 0
     is_usual = angles <= tolerated + HOLD_ERRORS * seen.found.errors[:, alarm.share]
     is_small = (seen.sizes[rows >= alarm.rows] < min_size).all()
     if is_calm[-1] and (is_usual.all() or is_small) and rows[-1] >= alarm.rows:
