@@ -3,7 +3,7 @@ from functools import reduce
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_package.bins import NEW
+from sluice_package.bins import MAX_SORTED_VALUES, NEW
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -17,6 +17,7 @@ COLUMNS = {
     "up to zero": ("integer", RNG.integers(-4, 1, 500)),
     "constant": ("integer", [2013] * 10),
     "extreme": ("float", [-np.inf, -1.7e308, -0.0, 1e-320, 1.7e308, np.inf, np.nan]),
+    "too many to sort": ("float", np.resize([-np.inf, -1, 0, 0.5, np.nan], MAX_SORTED_VALUES + 1)),
     "empty": ("float", [np.nan] * 10),
     "nullable": ("integer", pd.array([1, None, 3], dtype="Int64")),
     "flags": ("boolean", [1.0, 0.0, np.nan] * 2),

@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from prometheus_client import REGISTRY
+from sluice_package.bins import MAX_SORTED_VALUES
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
@@ -101,7 +102,7 @@ def test_counts_continue_when_a_revision_is_reloaded():
 
 
 def test_large_and_small_batches_use_the_same_bins():
-    values = np.random.default_rng(4).integers(-9, 10, 6_000).astype(float)
+    values = np.random.default_rng(4).integers(-9, 10, MAX_SORTED_VALUES + 1).astype(float)
     trained = pd.DataFrame({"x": values[:500].clip(-5, 5)})
     values[::7] = np.nan
     at_once, in_parts = (bins_for(trained, x=ColumnType.FLOAT) for _ in range(2))
@@ -110,4 +111,4 @@ def test_large_and_small_batches_use_the_same_bins():
         in_parts.add({"x": chunk})
         in_parts.counts()
     assert at_once.counts() == in_parts.counts()
-    assert counted(at_once, "x")[MISSING] == 858
+    assert counted(at_once, "x")[MISSING] == len(values[::7])

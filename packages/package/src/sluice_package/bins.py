@@ -4,6 +4,7 @@ Numeric bin edges fall between sketch buckets, so the counts of the training dat
 """
 
 from collections import Counter
+from functools import lru_cache
 from itertools import pairwise
 from typing import Annotated, Final, Literal, NamedTuple, Self, TypeAlias
 from zlib import crc32
@@ -23,8 +24,9 @@ COMMON_SHARE: Final = 0.02
 """A bucket at a quantile gets its own bin if it holds at least this share of the values."""
 FLOAT32_ERROR: Final = 2.0**-22
 """Relative margin that keeps an extreme value within the training range when it is sent as FP32."""
-MAX_SORTED_VALUES: Final = 4096
-"""Up to this many values, sorting is faster than comparing with each edge."""
+MAX_SORTED_VALUES: Final = 50_000
+"""Up to this many values, sorting is faster than comparing with each edge. In a busy server, each
+comparison also has to wait for the GIL."""
 MAX_CATEGORIES: Final = 48
 RARE_GROUPS: Final = 12
 """Number of hash groups for columns with many rare categories, so shifts among them are visible."""
@@ -71,14 +73,7 @@ class NumberBins(BaseModel):
     @property
     def edge_texts(self) -> tuple[str, ...]:
         """The edges, formatted with just enough digits to distinguish them."""
-        edges = [edge if abs(edge) > np.finfo(np.float64).tiny else 0 for edge in self.edges]
-        choices = [tuple(f"{edge:.{digits}g}" for edge in edges) for digits in (5, 7, 12)]
-        texts = max(choices, key=lambda texts: len(set(texts)))
-        # A probability just below 1 must not be rounded up, or values would seem to exceed 1.
-        return tuple(
-            f"{edge:.9g}" if text == "1" and edges[0] < edge < 1 else text
-            for edge, text in zip(edges, texts, strict=True)
-        )
+        return _format_edges(self.edges)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -223,3 +218,15 @@ def _to_numbers(values: Values) -> NDArray[np.float64]:
     if hasattr(values, "to_numpy"):
         return values.to_numpy(dtype=np.float64, na_value=np.nan)
     return np.asarray(values, dtype=np.float64)
+
+
+@lru_cache(maxsize=4096)  # the monitor names every bin at each check
+def _format_edges(exact: tuple[float, ...]) -> tuple[str, ...]:
+    edges = [edge if abs(edge) > np.finfo(np.float64).tiny else 0 for edge in exact]
+    choices = [tuple(f"{edge:.{digits}g}" for edge in edges) for digits in (5, 7, 12)]
+    texts = max(choices, key=lambda texts: len(set(texts)))
+    # A probability just below 1 must not be rounded up, or values would seem to exceed 1.
+    return tuple(
+        f"{edge:.9g}" if text == "1" and edges[0] < edge < 1 else text
+        for edge, text in zip(edges, texts, strict=True)
+    )
