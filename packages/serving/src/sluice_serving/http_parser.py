@@ -41,7 +41,7 @@ def _is_between_requests(protocol: Any) -> bool:
 def _has_plain_head(data: bytes) -> bool:
     end = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)
     head = data[: end + 1].lower().replace(b": \r", b":\r")  # empty values parse the same
-    return end > 0 and not any(map(head.__contains__, _UNUSUAL))
+    return end > 0 and max(map(head.find, _UNUSUAL)) < 0  # `in` tries each as an integer first
 
 
 def _switch_to_h11(protocol: Any) -> H11Protocol:

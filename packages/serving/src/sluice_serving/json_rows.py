@@ -218,7 +218,7 @@ def read_json_rows(document: Any, body_format: BodyFormat) -> JsonRows:
         raise _reject("body", text, "InvalidBody")
     if body_format is BodyFormat.RECORD:
         return RecordRows([document])
-    if len(found := _list_envelopes(document)) > 1:
+    if len(document) > 1 and len(found := _list_envelopes(document)) > 1:
         raise _reject("body", f"has {' and '.join(found)}; send only one of them", "InvalidBody")
     if document.get("params"):
         raise _reject("params", "the model takes no parameters; remove them", "InvalidField")
@@ -263,7 +263,9 @@ def _is_table(item: Any) -> bool:
     """
     if type(item) is list:
         return bool(item) and type(item[0]) is dict
-    return type(item) is dict and set(map(type, item.values())) in ({list}, {dict})
+    if type(item) is not dict or type(next(iter(item.values()), None)) not in {list, dict}:
+        return False
+    return len(set(map(type, item.values()))) == 1
 
 
 def _join_tables(field: str, tables: list[Any]) -> list[Any]:

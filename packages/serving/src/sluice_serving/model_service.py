@@ -358,9 +358,9 @@ def check_request_id(request_id: str, field: str) -> None:
     Raises:
         RejectedRequestError: The ID is unsafe or too long. The message names its field.
     """
-    doubtful = "" if request_id.isprintable() else request_id
-    bad = next((one for one in doubtful if category(one) in _UNSAFE_CATEGORIES), None)
-    if bad is not None:
+    if not request_id.isprintable() and (
+        bad := next((one for one in request_id if category(one) in _UNSAFE_CATEGORIES), None)
+    ):
         text = f"has the character {format_value(bad)}; send an ID without control characters"
         raise RejectedRequestError(
             [RequestProblem(field=field, text=text, code="InvalidRequestId")]

@@ -43,8 +43,12 @@ def build_outputs(
     if datatype == "BYTES":
         predictions = [str(value).encode() for value in predictions]
     outputs = [build_output(PREDICTION, datatype, predictions)]
-    further = {CONFIDENCE: predicted.confidences, LOWER: predicted.lower, UPPER: predicted.upper}
-    outputs += [build_output(n, "FP64", v) for n, v in further.items() if v is not None]
+    if predicted.confidences is not None:
+        outputs.append(build_output(CONFIDENCE, "FP64", predicted.confidences))
+    if predicted.lower is not None:
+        outputs.append(build_output(LOWER, "FP64", predicted.lower))
+    if predicted.upper is not None:
+        outputs.append(build_output(UPPER, "FP64", predicted.upper))
     if PROBABILITIES in requested and predicted.probabilities is not None:
         outputs.append(
             Output(
