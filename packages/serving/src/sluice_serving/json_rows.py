@@ -128,7 +128,7 @@ class RecordRows:
         present = (
             one for one in keys if one in optional or find_value(record, keys[one]) is not ABSENT
         )
-        used = {*keys.values(), *(name.partition(".")[0] for name in keys)}
+        used = {*keys, *keys.values(), *(name.partition(".")[0] for name in keys)}
         unknown = islice((name for name in record if name not in used), MAX_PROBLEMS)
         problems = table.find_name_problems([*present, *unknown])
         if len(self.records) == 1:
