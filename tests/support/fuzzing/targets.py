@@ -41,6 +41,7 @@ ROW = {
     "debt": 2.5,
     "plan": "gold",
 }
+_INPUTS = [*ROW][:6]
 _TYPES = ("FP64", "INT64", "BYTES", "BOOL", "BYTES", "FP64", "BYTES")
 TENSORS = [
     {"name": name, "shape": [1], "datatype": kind, "data": [value]}
@@ -127,6 +128,7 @@ class Requests:
         ),
         encode({"instances": [{name: {"0": one} for name, one in ROW.items()}], "params": {}}),
         encode({"inputs": {name: [one] for name, one in ROW.items()}}),
+        encode({"instances": [{name: ROW[name] for name in _INPUTS}] * 40}),  # flat records
         encode({"dataframe_split": {"columns": [*ROW], "data": [[*ROW.values()]], "index": [0]}}),
         encode(
             {

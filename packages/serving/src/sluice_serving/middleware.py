@@ -209,10 +209,14 @@ async def _handle_body(
     if RECORDS_HEADER in headers and not only_v2:
         await _score_records(await find_model(asking["name"], asking["version"]), body, sender)
         return
+    reader = None
+    if len(body) > MAX_TINY_BYTES:  # it saves nothing on a few rows
+        service = getattr(await find_model(asking["name"], asking["version"]), "service", None)
+        reader = service and service.parser.flat_records
     if len(body) <= MAX_SMALL_BYTES:
-        parsed = parse_body(body, headers, only_v2=only_v2)
+        parsed = parse_body(body, headers, reader, only_v2=only_v2)
     else:
-        parsed = await asyncio.to_thread(parse_body, body, headers, only_v2=only_v2)
+        parsed = await asyncio.to_thread(parse_body, body, headers, reader, only_v2=only_v2)
     sender.set_request(parsed.document, parsed.body_format)
     await app(scope | {BODY: parsed, HEADERS: headers}, partial(_replay_body, [b"{"]), sender.send)
 

@@ -17,7 +17,8 @@ from sluice_serving.binary_tensors import (
     unpack_tensor,
 )
 from sluice_serving.errors import RejectedRequestError, RequestProblem
-from sluice_serving.json_parts import load_request
+from sluice_serving.flat_records import PLACEHOLDER, FlatRecordReader
+from sluice_serving.json_parts import PART_BYTES, load_request
 from sluice_serving.json_rows import (
     ENVELOPES,
     MAX_INPUTS,
@@ -25,7 +26,7 @@ from sluice_serving.json_rows import (
     detect_format,
     read_json_rows,
 )
-from sluice_serving.limits import check_json_size, check_values
+from sluice_serving.limits import check_json_size, check_rows, check_values
 from sluice_serving.messages import Request
 from sluice_serving.plain_tensors import BINARY_SIZE, PlainTensors, read_plain_tensors
 from sluice_serving.request_parser import Inputs
@@ -66,8 +67,16 @@ class InvalidBodyError(RejectedRequestError):
         self.body_format = body_format
 
 
-def parse_body(body: bytes, headers: Mapping[str, str], *, only_v2: bool = False) -> RequestBody:
+def parse_body(
+    body: bytes,
+    headers: Mapping[str, str],
+    reader: FlatRecordReader | None = None,
+    *,
+    only_v2: bool = False,
+) -> RequestBody:
     """Parse a request in any format. Binary tensors are decoded into their `data` field.
+
+    The reader of a model makes its records faster to parse, with the same result.
 
     Raises:
         InvalidBodyError: The body is not a valid request.
@@ -80,7 +89,13 @@ def parse_body(body: bytes, headers: Mapping[str, str], *, only_v2: bool = False
             _check_content_type(headers.get("content-type", ""))
         head = len(body) if length is None else _read_json_length(length, len(body))
         text = body[:head]
-        values = check_json_size(text)
+        values = check_json_size(text) if len(text) > PART_BYTES else 0  # flat records are shallow
+        split = reader.split(text) if reader and not only_v2 else None
+        if split and (envelope := _read_envelope(split.envelope)):
+            body_format = envelope.body_format
+            check_rows(len(split.records.rows))
+            return RequestBody(envelope.document, split.records, body_format)
+        values = values or check_json_size(text)
         document = _parse_json(text, only_v2=only_v2)
         body_format = BodyFormat.V2 if only_v2 else detect_format(document)
         if body_format is BodyFormat.V2:
@@ -88,6 +103,15 @@ def parse_body(body: bytes, headers: Mapping[str, str], *, only_v2: bool = False
         return _read_plain_json(document, body_format)
     except RejectedRequestError as error:
         raise InvalidBodyError(error, body_format) from None
+
+
+def _read_envelope(text: bytes) -> RequestBody | None:
+    """Return None unless the body is valid, and the placeholder is where its records belong."""
+    try:
+        envelope = parse_body(text, {})
+    except InvalidBodyError:
+        return None
+    return envelope if envelope.tensors == PLACEHOLDER else None
 
 
 def _read_json_length(length: str, body_bytes: int) -> int:

@@ -14,6 +14,7 @@ from sluice_package.schema import ColumnType
 
 from sluice_serving.column_parser import InvalidValueError
 from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.flat_records import FlatRecordReader
 from sluice_serving.json_rows import JsonRows
 from sluice_serving.limits import check_values
 from sluice_serving.plain_tensors import PlainTensor, PlainTensors
@@ -62,6 +63,7 @@ class RequestParser:
         columns = contract.input.columns
         learned = {} if profile is None else find_learned_texts(contract, profile)
         self._table = TableParser([column.model_dump() for column in columns], learned, spellings)
+        self.flat_records = FlatRecordReader(self._table)
         self.spellings = spellings
         self._types = {column.name: column.type for column in columns}
         self._datatypes = {

@@ -70,6 +70,10 @@ class TableParser:
         int64 = [one.name for one in numbers if one.type == "integer" and not one.nullable]
         self._numbers = _NumberBlock(numbers)
         self._layout = MatrixLayout(list(self._parsers), [one.name for one in numbers], int64)
+        self.tuple_names = (*self._layout.numbers, *self._layout.others)
+        """The order of the values for `parse_tuples`."""
+        self.tuple_numbers = len(numbers)
+        """How many of them, at the start, must be an `int`, a `float` or None."""
 
     def parse(self, values: Values) -> Columns:
         """Validate the values and return the columns in contract order.
@@ -143,8 +147,29 @@ class TableParser:
             }
         except (KeyError, InvalidValueError):
             return None
+        return self._join(matrix, others)
+
+    def parse_tuples(self, rows: Sequence[tuple[Any, ...]]) -> Columns | None:
+        """Like `parse_records`, for rows in the order of `tuple_names`.
+
+        The caller has checked the types of the numbers.
+        """
+        count, names = self.tuple_numbers, self._layout.others
+        numbers = list(map(itemgetter(slice(count)), rows)) if names else rows
+        if count and (matrix := self._numbers.parse_tuples(numbers)) is None:
+            return None
+        try:
+            others = {
+                name: self._parsers[name](list(map(itemgetter(place), rows)))
+                for place, name in enumerate(names, count)
+            }
+        except InvalidValueError:
+            return None
+        return self._join(matrix, others) if count else others
+
+    def _join(self, matrix: Array, others: Columns) -> Columns:
         columns = MatrixColumns(self._layout, matrix, others)
-        return columns if len(records) <= MAX_BLOCK_ROWS else dict(columns)
+        return columns if matrix.shape[1] <= MAX_BLOCK_ROWS else dict(columns)
 
     def find_name_problems(self, names: Sequence[str]) -> list[RequestProblem]:
         """Check the input names in linear time. Only a few get a costly spelling suggestion."""
@@ -223,6 +248,15 @@ class _NumberBlock:
         if not NUMBERS.issuperset(map(type, chain.from_iterable(map(pick, doubtful)))):
             return None
         matrix = np.ascontiguousarray(rows.T)
+        return matrix if self._fits(matrix) else None
+
+    def parse_tuples(self, rows: Sequence[tuple[Any, ...]]) -> Array | None:
+        """Like `parse`, for one tuple of numbers or None per row."""
+        try:
+            values = np.frombuffer(bytearray().join(starmap(self._pack, rows)))
+        except struct.error:  # null
+            values = np.array(rows, np.float64)
+        matrix = np.ascontiguousarray(values.reshape(len(rows), -1).T)
         return matrix if self._fits(matrix) else None
 
     def _is_plain_row(self, row: Sequence[Any]) -> bool:

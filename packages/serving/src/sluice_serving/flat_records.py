@@ -1,0 +1,114 @@
+"""Reads records that have exactly a model's inputs, in half the time of a general JSON parser.
+
+This is only a shortcut. Any other body is left to `request_body`, which also reports all problems.
+"""
+
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+from uuid import uuid4
+
+import msgspec
+import orjson
+from sluice_package.portable.columns import Columns
+from sluice_package.portable.table_parser import TableParser
+from typing_extensions import override
+
+from sluice_serving.json_parts import PART_BYTES
+from sluice_serving.json_rows import RecordRows
+
+MAX_FIELDS: Final = 100
+"""msgspec searches all names for a field that is out of order, which is slow in wider records."""
+PLACEHOLDER: Final = RecordRows([{uuid4().hex: None}])
+"""The content of an envelope whose records were taken out."""
+_HEAD_BYTES: Final = 1024
+_START: Final = re.compile(rb'(?:\A|"(?:dataframe_records|instances)"\s*+:)\s*+\[(?=\s*+{)')
+_ROW_END: Final = re.compile(rb"}\s*+,")
+_Integer: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+"""orjson reads most larger integers as floats."""
+_Number: TypeAlias = _Integer | float | None
+_Scalar: TypeAlias = _Number | str | bool
+
+
+class FlatRecords(RecordRows):
+    """Records that are stored as tuples. The objects are built only if they are needed."""
+
+    def __init__(self, table: TableParser, rows: list[tuple[Any, ...]]) -> None:
+        """Each row has the values of `table.tuple_names`."""
+        self._table, self.rows = table, rows
+
+    @cached_property
+    @override
+    def records(self) -> list[dict[str, Any]]:  # type: ignore[override]
+        """One object per row."""
+        return [dict(zip(self._table.tuple_names, row, strict=True)) for row in self.rows]
+
+    @override
+    def __len__(self) -> int:
+        """Return the number of fields."""
+        return len(self.rows[0])
+
+    @override
+    def count_rows(self, _: Collection[str]) -> int:
+        """Return the number of rows."""
+        return len(self.rows)
+
+    @override
+    def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
+        """Validate the columns `names`. The model may have been replaced since they were read."""
+        columns = table.parse_tuples(self.rows) if table is self._table else None
+        return super().parse(table, names) if columns is None else columns
+
+
+class SplitBody(NamedTuple):
+    """A body whose records have been parsed."""
+
+    envelope: bytes
+    """The rest of the body. The records are valid only if this parses as `PLACEHOLDER`."""
+    records: FlatRecords
+
+
+class FlatRecordReader:
+    """Reads the records for one model. Instances are thread-safe."""
+
+    def __init__(self, table: TableParser) -> None:
+        self._table = table
+        self._decoder = _build_decoder(table)
+
+    def split(self, text: bytes, part_bytes: int = PART_BYTES) -> SplitBody | None:
+        """Return None unless the last list in the text has only records with the model's inputs."""
+        if self._decoder is None or (found := _START.search(text, 0, _HEAD_BYTES)) is None:
+            return None
+        rows: list[tuple[Any, ...]] = []
+        start, end = found.end(), text.rfind(b"]")
+        while True:  # in parts, because the decoder blocks all other threads
+            comma = _ROW_END.search(text, start + part_bytes, end)
+            part = text[start : comma.end() - 1 if comma else end]
+            try:
+                decoded = self._decoder.decode(b"[%b]" % part)
+            except (msgspec.DecodeError, UnicodeDecodeError):
+                return None
+            if not decoded:  # a trailing comma
+                return None
+            rows += map(msgspec.structs.astuple, decoded)
+            if comma is None:
+                break
+            start = comma.end()
+        envelope = text[: found.end()] + orjson.dumps(PLACEHOLDER.records[0]) + text[end:]
+        return SplitBody(envelope, FlatRecords(self._table, rows))
+
+
+def _build_decoder(table: TableParser) -> "msgspec.json.Decoder[list[msgspec.Struct]] | None":
+    if not 0 < len(table.tuple_names) <= MAX_FIELDS:
+        return None
+    names = {f"field_{place}": name for place, name in enumerate(table.tuple_names)}
+    fields: list[tuple[str, Any]] = [
+        (field, _Number if place < table.tuple_numbers else _Scalar)
+        for place, field in enumerate(names)
+    ]
+    with suppress(ValueError):  # a name has a quote, a backslash or a control character
+        row = msgspec.defstruct("Row", fields, rename=names, forbid_unknown_fields=True, gc=False)
+        return msgspec.json.Decoder(list[row])  # type: ignore[valid-type]
+    return None
