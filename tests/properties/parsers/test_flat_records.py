@@ -1,12 +1,14 @@
 """The shortcut for flat records gives the same columns and errors as the general parser."""
 
 import json
+from itertools import count
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 from sluice_package.portable.problems import InvalidInputError
 from sluice_package.portable.table_parser import TableParser
-from sluice_serving import limits
+from sluice_serving import flat_records, limits
 from sluice_serving.flat_records import MAX_FIELDS, FlatRecordReader, FlatRecords
 from sluice_serving.json_rows import RecordRows
 from sluice_serving.request_body import InvalidBodyError, parse_body
@@ -24,11 +26,21 @@ BODIES = [
     json.dumps([ROW, ROW | {"a.b": None}, ROW]),
     json.dumps({"id": "a", "instances": [ROW] * 3, "params": {}}, ensure_ascii=False),
     json.dumps({"outputs": [{"name": "confidence"}], "dataframe_records": [ROW] * 2}, indent=1),
+    json.dumps({"instances": [ROW] * 2, "outputs": [{"name": "confidence"}], "id": "a"}),
 ]
 VALUES = [
     *("0", "-1", "7.0", "0.1", "1e2", "-0.0", "5e-324", "1e-400", "1e400", "01", "1.", "NaN"),
     *(str(sign * 2**bits + step) for sign in (1, -1) for bits in (53, 63, 64) for step in (-1, 0)),
-    *("9" * 5000, "0." + "1" * 50, "null", "true", "[]", "{}", "[" * 400 + "]" * 400),
+    *(
+        "9" * 5000,
+        "0." + "1" * 50,
+        "0." + "0" * 99_999 + "1e100000",
+        "null",
+        "true",
+        "[]",
+        "{}",
+        "[" * 400 + "]" * 400,
+    ),
     *('""', '"1"', '"},"', '"]"', '"\\ud800"', '"\\ud83d\\ude00"', '"\\u0000"', '"\t"', '"\\x"'),
 ]
 
@@ -45,7 +57,7 @@ def describe(body, reader=None, table=TABLE):
         if not isinstance(rows, RecordRows):
             return repr((document, rows, body_format))
         names = [one["name"] for one in COLUMNS if one["name"] in table.tuple_names]
-        sent = [rows.read_column(name) for name in (*names, "absent")]
+        sent = [rows.read_column(name) for name in (*names, "absent", "n ", "a.b.c", "at.x", "x.y")]
         columns = [(n, v.dtype, v.tolist()) for n, v in rows.parse(table, names).items()]
         return repr((document, body_format, len(rows), rows.count_rows(names), sent, columns))
     except InvalidBodyError as error:
@@ -54,13 +66,16 @@ def describe(body, reader=None, table=TABLE):
         return error.problems
 
 
-@pytest.mark.parametrize("body", BODIES, ids=["list", "instances", "dataframe_records"])
+@pytest.mark.parametrize(
+    "body", BODIES, ids=["list", "instances", "dataframe_records", "outputs last"]
+)
 @pytest.mark.parametrize("reader", [FlatRecordReader(TABLE), ReaderOfShortParts(TABLE)])
 def test_ordinary_records_take_the_shortcut(body, reader):
     rows = parse_body(body.encode(), {}, reader).tensors
     assert isinstance(rows, FlatRecords)
     assert rows.parse(TABLE, list(ROW))["n"].tolist() == [3] * len(rows.rows)
-    assert "records" not in vars(rows)
+    assert (rows.read_column("n")[0], rows.read_column("absent")[0]) == (3, None)
+    assert not rows._records
     assert describe(body.encode(), reader) == describe(body.encode())
 
 
@@ -134,3 +149,15 @@ def test_a_dotted_name_that_is_padded_only_in_the_first_row_is_rejected():
     padded = {name.replace("a.b", "a.b "): value for name, value in ROW.items()}
     (problem,) = describe(json.dumps([padded, ROW]).encode())
     assert (problem.field, problem.row) == ("a.b", 1)
+
+
+def test_a_huge_record_is_left_to_the_general_parser():
+    body = json.dumps([ROW]).replace('"n": 3,', '"n": 3,' * 20_000).encode()
+    assert FlatRecordReader(TABLE).split(body) is None
+
+
+def test_records_that_decode_slowly_are_left_to_the_general_parser(monkeypatch):
+    clock = count()
+    monkeypatch.setattr(flat_records, "time", SimpleNamespace(thread_time=clock.__next__))
+    assert ReaderOfShortParts(TABLE).split(BODIES[0].encode()) is None
+    assert next(clock) == 2  # only the first part was decoded

@@ -4,15 +4,17 @@ This is only a shortcut. Any other body is left to `request_body`, which also re
 """
 
 import re
-from collections.abc import Collection, Sequence
+import time
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property
+from operator import itemgetter
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 from uuid import uuid4
 
 import msgspec
 import orjson
 from sluice_package.portable.columns import Columns
+from sluice_package.portable.fields import ABSENT, match_names
 from sluice_package.portable.table_parser import TableParser
 from typing_extensions import override
 
@@ -23,7 +25,12 @@ MAX_FIELDS: Final = 100
 """msgspec searches all names for a field that is out of order, which is slow in wider records."""
 PLACEHOLDER: Final = RecordRows([{uuid4().hex: None}])
 """The content of an envelope whose records were taken out."""
-_HEAD_BYTES: Final = 1024
+MAX_RECORD_BYTES: Final = 32 << 10
+"""Bounds each call of the decoder, which also misreads a number of about 100,000 digits."""
+SPARE_SECONDS: Final = 0.01
+SECONDS_PER_BYTE: Final = 50e-9
+"""Five times the usual CPU time. Floats close to a rounding boundary take far longer."""
+_ENVELOPE_BYTES: Final = 1024
 _START: Final = re.compile(rb'(?:\A|"(?:dataframe_records|instances)"\s*+:)\s*+\[(?=\s*+{)')
 _ROW_END: Final = re.compile(rb"}\s*+,")
 _Integer: TypeAlias = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -38,12 +45,16 @@ class FlatRecords(RecordRows):
     def __init__(self, table: TableParser, rows: list[tuple[Any, ...]]) -> None:
         """Each row has the values of `table.tuple_names`."""
         self._table, self.rows = table, rows
+        self._records: list[dict[str, Any]] = []
 
-    @cached_property
+    @property  # on Python 3.11, `cached_property` would make all requests share one lock
     @override
     def records(self) -> list[dict[str, Any]]:  # type: ignore[override]
         """One object per row."""
-        return [dict(zip(self._table.tuple_names, row, strict=True)) for row in self.rows]
+        if not self._records:
+            names = self._table.tuple_names
+            self._records = [dict(zip(names, row, strict=True)) for row in self.rows]
+        return self._records
 
     @override
     def __len__(self) -> int:
@@ -54,6 +65,18 @@ class FlatRecords(RecordRows):
     def count_rows(self, _: Collection[str]) -> int:
         """Return the number of rows."""
         return len(self.rows)
+
+    @override
+    def find_values(self, names: Collection[str]) -> dict[str, list[Any]]:
+        """Return the values of each field, with `ABSENT` where a row lacks it."""
+        keys = match_names(dict.fromkeys(self._table.tuple_names), names)
+        return {name: self._find_values(key) for name, key in keys.items()}
+
+    @override
+    def _find_values(self, name: str) -> list[Any]:
+        if name in self._table.tuple_names:
+            return list(map(itemgetter(self._table.tuple_names.index(name)), self.rows))
+        return super()._find_values(name) if "." in name else [ABSENT] * len(self.rows)
 
     @override
     def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
@@ -78,26 +101,36 @@ class FlatRecordReader:
         self._decoder = _build_decoder(table)
 
     def split(self, text: bytes, part_bytes: int = PART_BYTES) -> SplitBody | None:
-        """Return None unless the last list in the text has only records with the model's inputs."""
-        if self._decoder is None or (found := _START.search(text, 0, _HEAD_BYTES)) is None:
+        """Return None unless the text has a list of records with exactly the model's inputs."""
+        if self._decoder is None or (found := _START.search(text, 0, _ENVELOPE_BYTES)) is None:
             return None
+        start = found.end()
+        outputs = text.find(b'"outputs"', max(start, len(text) - _ENVELOPE_BYTES))
+        end = text.rfind(b"]", 0, outputs if outputs > 0 else None)
         rows: list[tuple[Any, ...]] = []
-        start, end = found.end(), text.rfind(b"]")
-        while True:  # in parts, because the decoder blocks all other threads
-            comma = _ROW_END.search(text, start + part_bytes, end)
-            part = text[start : comma.end() - 1 if comma else end]
+        spare_seconds = SPARE_SECONDS
+        for part in _iter_parts(text, start, end, part_bytes):
+            if len(part) > part_bytes + MAX_RECORD_BYTES or spare_seconds < 0:
+                return None
+            began = time.thread_time()
             try:
                 decoded = self._decoder.decode(b"[%b]" % part)
             except (msgspec.DecodeError, UnicodeDecodeError):
                 return None
+            spare_seconds += len(part) * SECONDS_PER_BYTE - (time.thread_time() - began)
             if not decoded:  # a trailing comma
                 return None
             rows += map(msgspec.structs.astuple, decoded)
-            if comma is None:
-                break
-            start = comma.end()
-        envelope = text[: found.end()] + orjson.dumps(PLACEHOLDER.records[0]) + text[end:]
+        envelope = text[:start] + orjson.dumps(PLACEHOLDER.records[0]) + text[end:]
         return SplitBody(envelope, FlatRecords(self._table, rows))
+
+
+def _iter_parts(text: bytes, start: int, end: int, part_bytes: int) -> Iterator[bytes]:
+    """Split a list of objects into parts, because the decoder blocks all other threads."""
+    while comma := _ROW_END.search(text, start + part_bytes, end):
+        yield text[start : comma.end() - 1]
+        start = comma.end()
+    yield text[start:end]
 
 
 def _build_decoder(table: TableParser) -> "msgspec.json.Decoder[list[msgspec.Struct]] | None":

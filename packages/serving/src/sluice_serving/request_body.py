@@ -95,6 +95,7 @@ def parse_body(
             body_format = envelope.body_format
             check_rows(len(split.records.rows))
             return RequestBody(envelope.document, split.records, body_format)
+        del split  # frees the rows of an invalid envelope
         values = values or check_json_size(text)
         document = _parse_json(text, only_v2=only_v2)
         body_format = BodyFormat.V2 if only_v2 else detect_format(document)
