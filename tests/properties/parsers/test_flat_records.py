@@ -133,6 +133,7 @@ def test_a_model_that_was_replaced_meanwhile_gets_its_own_columns():
 
 def test_the_limit_on_rows_applies(monkeypatch):
     monkeypatch.setattr(limits, "MAX_ROWS", 2)
+    monkeypatch.setattr(flat_records, "MAX_ROWS", 2)
     body = BODIES[1].encode()
     with pytest.raises(InvalidBodyError, match="has 3 rows, but the limit is 2"):
         parse_body(body, {}, FlatRecordReader(TABLE))

@@ -94,6 +94,7 @@ def _build_oversized() -> Iterator[bytes]:
     yield _repeat(b'"\\"\\""', 9_000_000)
     yield _repeat(b"{%b}" % FIELDS, 1_000_001)
     yield _repeat(ROW, 1_000_001)
+    yield _repeat(b'{"amount":1,"age":2}', 1_000_001)[:-3] + b"NaN}]"
 
 
 def _build_largest() -> Iterator[bytes]:

@@ -20,6 +20,7 @@ from typing_extensions import override
 
 from sluice_serving.json_parts import PART_BYTES
 from sluice_serving.json_rows import RecordRows
+from sluice_serving.limits import MAX_ROWS
 
 MAX_FIELDS: Final = 100
 """msgspec searches all names for a field that is out of order, which is slow in wider records."""
@@ -81,8 +82,11 @@ class FlatRecords(RecordRows):
     @override
     def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
         """Validate the columns `names`. The model may have been replaced since they were read."""
-        columns = table.parse_tuples(self.rows) if table is self._table else None
-        return super().parse(table, names) if columns is None else columns
+        if table is not self._table:
+            return super().parse(table, names)
+        if (columns := table.parse_tuples(self.rows)) is not None:
+            return columns
+        return table.parse_known({name: self._find_values(name) for name in names}, ())
 
 
 class SplitBody(NamedTuple):
@@ -103,6 +107,8 @@ class FlatRecordReader:
     def split(self, text: bytes, part_bytes: int = PART_BYTES) -> SplitBody | None:
         """Return None unless the text has a list of records with exactly the model's inputs."""
         if self._decoder is None or (found := _START.search(text, 0, _ENVELOPE_BYTES)) is None:
+            return None
+        if len(text) > len(b'{"":1}') * MAX_ROWS and text.count(b"{") > MAX_ROWS:
             return None
         start = found.end()
         outputs = text.find(b'"outputs"', max(start, len(text) - _ENVELOPE_BYTES))

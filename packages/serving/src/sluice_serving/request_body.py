@@ -26,7 +26,7 @@ from sluice_serving.json_rows import (
     detect_format,
     read_json_rows,
 )
-from sluice_serving.limits import check_json_size, check_rows, check_values
+from sluice_serving.limits import check_json_size, check_values
 from sluice_serving.messages import Request
 from sluice_serving.plain_tensors import BINARY_SIZE, PlainTensors, read_plain_tensors
 from sluice_serving.request_parser import Inputs
@@ -40,6 +40,7 @@ _JSON = "application/json"
 _ACCEPTED_TYPES = frozenset({"", _JSON, "application/octet-stream"})
 _NAN = re.compile(rb'(?:"(?:[^"\\]++|\\.)*+"?|[^"N]++){1,1000}+|(NaN)', re.DOTALL)
 """Matches either text to keep, including whole strings, or NaN outside a string."""
+_NOT_MARKS = bytes(set(range(256)) - set(b'"\0'))
 
 Document: TypeAlias = dict[str, Any]
 
@@ -90,12 +91,8 @@ def parse_body(
         head = len(body) if length is None else _read_json_length(length, len(body))
         text = body[:head]
         values = check_json_size(text) if len(text) > PART_BYTES else 0  # flat records are shallow
-        split = reader.split(text) if reader and not only_v2 else None
-        if split and (envelope := _read_envelope(split.envelope)):
-            body_format = envelope.body_format
-            check_rows(len(split.records.rows))
-            return RequestBody(envelope.document, split.records, body_format)
-        del split  # frees the rows of an invalid envelope
+        if reader and not only_v2 and (flat := _read_flat_records(text, reader)):
+            return flat
         values = values or check_json_size(text)
         document = _parse_json(text, only_v2=only_v2)
         body_format = BodyFormat.V2 if only_v2 else detect_format(document)
@@ -106,13 +103,15 @@ def parse_body(
         raise InvalidBodyError(error, body_format) from None
 
 
-def _read_envelope(text: bytes) -> RequestBody | None:
-    """Return None unless the body is valid, and the placeholder is where its records belong."""
+def _read_flat_records(text: bytes, reader: FlatRecordReader) -> RequestBody | None:
+    """Return None unless the envelope is valid, and the records are where they belong."""
+    if (split := reader.split(text)) is None:
+        return None
     try:
-        envelope = parse_body(text, {})
+        envelope = parse_body(split.envelope, {})
     except InvalidBodyError:
         return None
-    return envelope if envelope.tensors == PLACEHOLDER else None
+    return envelope._replace(tensors=split.records) if envelope.tensors == PLACEHOLDER else None
 
 
 def _read_json_length(length: str, body_bytes: int) -> int:
@@ -177,11 +176,17 @@ def _check_content_type(content_type: str) -> None:
 
 
 def _parse_json(text: bytes, *, only_v2: bool) -> Any:
+    is_large_with_nan = len(text) > PART_BYTES and not only_v2 and _has_only_bare_nan(text)
+    if (
+        is_large_with_nan
+        and (document := _load_unless_v2(text.replace(b"NaN", b"null"))) is not None
+    ):
+        return document
     try:
         return load_request(text)
     except orjson.JSONDecodeError as error:
-        has_nan = error.doc.startswith("NaN", error.pos)
-        if has_nan and not only_v2 and (document := _parse_with_nan(text)) is not None:
+        may_retry = error.doc.startswith("NaN", error.pos) and not (only_v2 or is_large_with_nan)
+        if may_retry and (document := _load_unless_v2(_replace_nan(text))) is not None:
             return document
         binary = f"set {JSON_LENGTH_HEADER} to the length of the JSON if binary tensors follow it"
         advice = f"send JSON, or {binary}"
@@ -196,10 +201,23 @@ def _parse_json(text: bytes, *, only_v2: bool) -> Any:
         ) from error
 
 
-def _parse_with_nan(text: bytes) -> Any:
-    """Read NaN as null, as MLflow's client sends it. Return None for V2 and for invalid JSON."""
+def _has_only_bare_nan(text: bytes) -> bool:
+    """Return whether the text has NaN, but none in a string. This is much faster than `_NAN`."""
+    if b"N" not in text or b"NaN" not in text:  # the first search is many times faster
+        return False
+    marked = text.replace(b"\\\\", b"").replace(b'\\"', b"").replace(b"NaN", b"\0")
+    return b'"' not in marked.translate(None, _NOT_MARKS).replace(b'""', b"")
+
+
+def _replace_nan(text: bytes) -> bytes:
+    """Replace NaN, which MLflow's client sends, with null."""
+    return _NAN.sub(lambda found: b"null" if found[1] else found[0], text)
+
+
+def _load_unless_v2(text: bytes) -> Any:
+    """Return the document, or None for V2 and for invalid JSON."""
     try:
-        document = load_request(_NAN.sub(lambda found: b"null" if found[1] else found[0], text))
+        document = load_request(text)
     except orjson.JSONDecodeError:
         return None
     return None if detect_format(document) is BodyFormat.V2 else document

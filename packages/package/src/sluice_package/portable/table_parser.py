@@ -156,7 +156,8 @@ class TableParser:
         """
         count, names = self.tuple_numbers, self._layout.others
         numbers = list(map(itemgetter(slice(count)), rows)) if names else rows
-        if count and (matrix := self._numbers.parse_tuples(numbers)) is None:
+        matrix = self._numbers.parse_tuples(numbers) if count else None
+        if count and matrix is None:
             return None
         try:
             others = {
@@ -165,7 +166,7 @@ class TableParser:
             }
         except InvalidValueError:
             return None
-        return self._join(matrix, others) if count else others
+        return others if matrix is None else self._join(matrix, others)
 
     def _join(self, matrix: Array, others: Columns) -> Columns:
         columns = MatrixColumns(self._layout, matrix, others)
