@@ -105,11 +105,14 @@ def test_a_slow_model_delays_only_the_largest_requests_of_another(monkeypatch, s
         await send({"type": "http.response.start", "status": 200, "headers": []})
         await send({"type": "http.response.body", "body": b""})
 
+    async def find_no_model(name, version):
+        return None
+
     async def ask_both():
-        app = partial(middleware.handle_request, predict, find_model=None)
+        app = partial(middleware.handle_request, predict, find_model=find_no_model)
         ask = partial(post, app, body, [(b"content-encoding", b"gzip")])
         slow = asyncio.create_task(ask("slow"))
-        await is_running.wait()
+        await asyncio.wait_for(is_running.wait(), 60)
         status, _ = await ask("fast")
         slow.cancel()
         return status
