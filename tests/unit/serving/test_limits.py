@@ -46,6 +46,20 @@ def test_the_limits_on_values_and_depth_are_exact_whatever_strings_contain(docum
                 limits.check_json_size(text)
 
 
+@pytest.mark.parametrize("template", ["%s", '{"instances": %s, "other": [1, 2, 3], "id": "a"}'])
+@given(st.lists(DOCUMENTS, min_size=2, max_size=4), st.integers(1, 9))
+def test_rows_are_counted_before_they_are_parsed(template, rows, part):
+    text = (template % json.dumps(rows)).encode() + b" " * 1000
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(limits, "_PART_BYTES", part)
+        patch.setattr(limits, "MAX_VALUES", 1000)
+        patch.setattr(limits, "MAX_ROWS", len(rows))
+        limits.check_json_size(text)
+        patch.setattr(limits, "MAX_ROWS", len(rows) - 1)
+        with pytest.raises(RejectedRequestError, match=f"has {len(rows)} rows"):
+            limits.check_json_size(text)
+
+
 def test_the_row_limit_falls_with_many_classes_and_rises_with_the_body_limit(monkeypatch):
     limits.check_rows(1_000_000, classes=2)
     with pytest.raises(RejectedRequestError, match="160,000"):

@@ -1,6 +1,6 @@
 """Reads records that have exactly a model's inputs, in half the time of a general JSON parser.
 
-This is only a shortcut. Any other body is left to `request_body`, which also reports all problems.
+This is only a shortcut. Any other body is left to `request_body`, which reports its problems.
 """
 
 import re

@@ -1,6 +1,7 @@
 """Limits on the size of a request, which apply before its values are built in memory."""
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
@@ -23,6 +24,8 @@ MAX_DEPTH: Final = 300
 _SHORT_BYTES: Final = 64 << 10
 _PART_BYTES: Final = 1 << 20
 _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",[]{}'))
+_ROWS: Final = re.compile(rb'\s*+({\s*+"(?:dataframe_records|instances)"\s*+:\s*+)?\[')
+"""The start of a body whose first list has an item for each row."""
 
 
 def read_body_limit() -> int:
@@ -67,11 +70,13 @@ def check_json_size(text: bytes) -> int:
     """Return an upper bound on the number of values in JSON, without parsing it.
 
     Raises:
-        RejectedRequestError: There are too many, or they are nested too deeply.
+        RejectedRequestError: There are too many values or rows, or they are nested too deeply.
     """
     if 2 * len(text) <= MAX_VALUES and _estimate_depth(text) <= MAX_DEPTH:
         return 2 * len(text)  # the densest JSON is `[[[…]]]`
-    values = depth = 0
+    values = depth = commas = 0
+    found = _ROWS.match(text)
+    row_depth = found and (2 if found[1] else 1)
     for marks in _iter_punctuation(text):
         opens, closes = _is_bracket(marks, "{"), _is_bracket(marks, "}")
         containers = int(np.count_nonzero(opens))
@@ -85,7 +90,13 @@ def check_json_size(text: bytes) -> int:
             raise RejectedRequestError(
                 [RequestProblem(field="body", text=problem, code="NestedTooDeeply")]
             )
+        if row_depth:
+            ends = np.flatnonzero(closes & (depths < row_depth))
+            is_between_rows = (marks == ord(",")) & (depths == row_depth)
+            commas += int(np.count_nonzero(is_between_rows[: ends[0] if ends.size else None]))
+            row_depth = None if ends.size else row_depth
         depth = int(depths[-1])
+    check_rows(commas + 1)
     return values
 
 
