@@ -59,8 +59,7 @@ def test_records_are_shipped_when_an_unavailable_ledger_recovers(tmp_path, packa
     server = server_of(package, ledger=f"sqlite:///{away}/ledger.db").start().wait_ready()
     ask(server, ids_of("away", 50))
     eventually(lambda: server.metric("sluice_ledger_ship_errors") > 0)
-    away.unlink()
-    away.mkdir()
+    away.unlink()  # the server creates the folder at its next attempt
     eventually(lambda: recorded(away / "ledger.db") == once(ids_of("away", 50)), within=30)
     eventually(lambda: not list((tmp_path / "spool").iterdir()))
     assert server.metric("sluice_ledger_dropped_total") == 0
