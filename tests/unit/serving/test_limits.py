@@ -9,7 +9,7 @@ from http import HTTPStatus
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_serving import admission, http_body, limits, memory_budget, middleware
+from sluice_serving import admission, http_body, limits, memory_budget, middleware, row_list
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.served_model import ServedModel
@@ -46,18 +46,56 @@ def test_the_limits_on_values_and_depth_are_exact_whatever_strings_contain(docum
                 limits.check_json_size(text)
 
 
-@pytest.mark.parametrize("template", ["%s", '{"instances": %s, "other": [1, 2, 3], "id": "a"}'])
-@given(st.lists(DOCUMENTS, min_size=2, max_size=4), st.integers(1, 9))
-def test_rows_are_counted_before_they_are_parsed(template, rows, part):
-    text = (template % json.dumps(rows)).encode() + b" " * 1000
+ROW_LISTS = [
+    "ROWS",
+    '{"instances": ROWS, "other": [1, 2, 3], "id": "a"}',
+    '{"id": "[{,", "outputs": [{"name": "a"}, {"name": "b"}], "dataframe_records": ROWS}',
+    '{"dataframe_split": {"columns": ["a", "b", "c"], "data": ROWS}}',
+    '{"dataframe_split": {"index": ROWS, "data": [1, 2, 3]}}',
+    '{"inputs": ROWS}',
+    '{"inputs": {"città": ROWS, "b": [1, 2, 3]}}',
+    '{"instances": [{"citt\\u00e0": ROWS}]}',
+    '{"inputs": [{"name": "città", "shape": [9, 1], "data": ROWS}, {"name": "b"}]}',
+    '{"inputs": [{"data": ROWS, "datatype": "FP64", "name": "città"}]}',
+]
+OTHER_LISTS = [
+    '{"città": 1, "unused": ROWS}',
+    '{"unused": {"instances": ROWS}}',
+    '{"inputs": {"unused": ROWS}}',
+    '{"instances": [{"città": 1, "unused": ROWS}]}',
+    '{"inputs": [{"name": "matrix", "data": ROWS}, {"name": "città"}]}',
+    '{"inputs": [{"name": "\\x", "data": ROWS}]}',
+    '{"dataframe_split": {"columns": ROWS}}',
+]
+
+
+def check_rows_of(template, rows, most, part=1 << 20):
+    """Check a body whose list `rows` continues after the head."""
+    text = template.replace("ROWS", json.dumps(rows, indent=1)).encode() + b" " * 1000
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(row_list, "HEAD_BYTES", template.encode().index(b"ROWS") + 5)
         patch.setattr(limits, "_PART_BYTES", part)
         patch.setattr(limits, "MAX_VALUES", 1000)
-        patch.setattr(limits, "MAX_ROWS", len(rows))
-        limits.check_json_size(text)
-        patch.setattr(limits, "MAX_ROWS", len(rows) - 1)
-        with pytest.raises(RejectedRequestError, match=f"has {len(rows)} rows"):
-            limits.check_json_size(text)
+        patch.setattr(limits, "MAX_ROWS", most)
+        return limits.check_json_size(text, ["città"])
+
+
+@given(st.sampled_from(ROW_LISTS), st.lists(DOCUMENTS, min_size=2, max_size=4), st.integers(1, 9))
+def test_the_count_of_rows_is_exact_whatever_they_contain(template, rows, part):
+    check_rows_of(template, rows, len(rows), part)
+    with pytest.raises(RejectedRequestError, match=f"has {len(rows)} rows"):
+        check_rows_of(template, rows, len(rows) - 1, part)
+
+
+@pytest.mark.parametrize("template", ROW_LISTS)
+def test_rows_are_counted_before_they_are_parsed(template):
+    with pytest.raises(RejectedRequestError, match="has 7 rows"):
+        check_rows_of(template, ["]}]}"] * 7, most=6)
+
+
+@pytest.mark.parametrize("template", OTHER_LISTS)
+def test_other_long_lists_are_not_counted_as_rows(template):
+    assert check_rows_of(template, [1] * 7, most=6) > 7
 
 
 def test_the_row_limit_falls_with_many_classes_and_rises_with_the_body_limit(monkeypatch):

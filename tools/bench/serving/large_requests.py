@@ -29,6 +29,7 @@ RESULT = ROOT / "build" / "bench" / "large-requests.json"
 MEMORY_MIB = 1536
 FIELDS = b'"amount":5000.25,"age":40,"region":"north","member":true'
 ROW = b'[5000.25,40,"north",true]'
+COLUMNS = b'"columns":["amount","age","region","member"]'
 
 
 def main() -> int:
@@ -95,6 +96,18 @@ def _build_oversized() -> Iterator[bytes]:
     yield _repeat(b"{%b}" % FIELDS, 1_000_001)
     yield _repeat(ROW, 1_000_001)
     yield _repeat(b'{"amount":1,"age":2}', 1_000_001)[:-3] + b"NaN}]"
+    yield b'{"id":"a","instances":%b}' % _repeat(b'{"amount":1.5,"age":2}', 1_000_001)
+    yield b'{"dataframe_split":{%b,"data":%b}}' % (COLUMNS, _repeat(ROW, 1_000_001))
+    yield b'{"dataframe_split":{%b,"index":%b,"data":%b}}' % (
+        COLUMNS,
+        _repeat(b"1000000", 1_000_001),
+        _repeat(b"[5000.25,40]", 1_000_001),
+    )
+    yield b'{"inputs":%b}' % _repeat(ROW, 1_000_001)
+    yield b'{"inputs":{"amount":%b}}' % _repeat(b"0.5", 7_990_000)
+    tensor = b'"name":"amount","shape":[7990000],"datatype":"FP64"'
+    yield b'{"inputs":[{%b,"data":%b}]}' % (tensor, _repeat(b"0.5", 7_990_000))
+    yield b'{"instances":[{"amount":%b}]}' % _repeat(b"0.5", 7_990_000)
 
 
 def _build_largest() -> Iterator[bytes]:

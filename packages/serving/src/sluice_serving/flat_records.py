@@ -102,6 +102,7 @@ class FlatRecordReader:
 
     def __init__(self, table: TableParser) -> None:
         self._table = table
+        self.inputs = table.tuple_names
         self._decoder = _build_decoder(table)
 
     def split(self, text: bytes, part_bytes: int = PART_BYTES) -> SplitBody | None:

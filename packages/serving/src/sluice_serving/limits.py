@@ -1,8 +1,7 @@
 """Limits on the size of a request, which apply before its values are built in memory."""
 
 import os
-import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -10,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem, SettingsError
+from sluice_serving.row_list import find_row_list
 
 BODY_BYTES: Final = "SLUICE_BODY_BYTES"
 """Environment variable for the maximum request body size, compressed or not."""
@@ -24,8 +24,6 @@ MAX_DEPTH: Final = 300
 _SHORT_BYTES: Final = 64 << 10
 _PART_BYTES: Final = 1 << 20
 _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",[]{}'))
-_ROWS: Final = re.compile(rb'\s*+({\s*+"(?:dataframe_records|instances)"\s*+:\s*+)?\[')
-"""The start of a body whose first list has an item for each row."""
 
 
 def read_body_limit() -> int:
@@ -66,8 +64,10 @@ def check_values(values: int) -> None:
         raise _reject(f"exceeds the limit of {most:,} values", code="TooManyInputValues")
 
 
-def check_json_size(text: bytes) -> int:
+def check_json_size(text: bytes, inputs: Collection[str] = ()) -> int:
     """Return an upper bound on the number of values in JSON, without parsing it.
+
+    The names of the model's inputs let it count the rows of columns and tensors too.
 
     Raises:
         RejectedRequestError: There are too many values or rows, or they are nested too deeply.
@@ -75,8 +75,8 @@ def check_json_size(text: bytes) -> int:
     if 2 * len(text) <= MAX_VALUES and _estimate_depth(text) <= MAX_DEPTH:
         return 2 * len(text)  # the densest JSON is `[[[…]]]`
     values = depth = commas = 0
-    found = _ROWS.match(text)
-    row_depth = found and (2 if found[1] else 1)
+    rows = find_row_list(text, inputs)
+    earlier = sum(map(len, _iter_punctuation(text[: rows.start]))) if rows else 0
     for marks in _iter_punctuation(text):
         opens, closes = _is_bracket(marks, "{"), _is_bracket(marks, "}")
         containers = int(np.count_nonzero(opens))
@@ -90,11 +90,11 @@ def check_json_size(text: bytes) -> int:
             raise RejectedRequestError(
                 [RequestProblem(field="body", text=problem, code="NestedTooDeeply")]
             )
-        if row_depth:
-            ends = np.flatnonzero(closes & (depths < row_depth))
-            is_between_rows = (marks == ord(",")) & (depths == row_depth)
+        if rows:
+            ends = np.flatnonzero(depths[earlier:] < rows.depth)
+            is_between_rows = ((marks == ord(",")) & (depths == rows.depth))[earlier:]
             commas += int(np.count_nonzero(is_between_rows[: ends[0] if ends.size else None]))
-            row_depth = None if ends.size else row_depth
+            rows, earlier = None if ends.size else rows, max(0, earlier - marks.size)
         depth = int(depths[-1])
     check_rows(commas + 1)
     return values

@@ -90,7 +90,8 @@ def parse_body(
             _check_content_type(headers.get("content-type", ""))
         head = len(body) if length is None else _read_json_length(length, len(body))
         text = body[:head]
-        values = check_json_size(text) if len(text) > PART_BYTES else 0  # flat records are shallow
+        is_large = len(text) > PART_BYTES  # flat records are shallow
+        values = check_json_size(text, reader.inputs if reader else ()) if is_large else 0
         if reader and not only_v2 and (flat := _read_flat_records(text, reader)):
             return flat
         values = values or check_json_size(text)
@@ -194,6 +195,8 @@ def _parse_json(text: bytes, *, only_v2: bool) -> Any:
             advice = "JSON has no NaN or Infinity, so send null for a missing value"
         elif text.startswith(b"\x1f\x8b"):
             advice = "it looks like gzip, so send the header content-encoding: gzip"
+        elif error.doc.startswith("\n{", error.pos - 1) and "after document" in error.msg:
+            advice = "it looks like JSON Lines, so send the records in one list"
         elif "UTF-8" in error.msg:
             advice = f"send UTF-8 without a byte order mark, or {binary}"
         raise _rejected_error(
