@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from sluice_serving import admission, http_body, limits, memory_budget, middleware, row_list
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.memory_budget import MemoryBudget, Share
+from sluice_serving.relay.bodies import parse_document
 from sluice_serving.served_model import ServedModel
 from support.serving.in_process import post
 
@@ -96,6 +97,11 @@ def test_rows_are_counted_before_they_are_parsed(template):
 @pytest.mark.parametrize("template", OTHER_LISTS)
 def test_other_long_lists_are_not_counted_as_rows(template):
     assert check_rows_of(template, [1] * 7, most=6) > 7
+
+
+def test_a_relay_reads_one_long_vector_for_another_server():
+    clip = b'{"inputs": [%b0.5]}' % (b"0.5," * limits.MAX_ROWS)
+    assert len(parse_document(clip, {})["inputs"]) == limits.MAX_ROWS + 1
 
 
 def test_the_row_limit_falls_with_many_classes_and_rises_with_the_body_limit(monkeypatch):

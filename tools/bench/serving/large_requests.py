@@ -107,6 +107,7 @@ def _build_oversized() -> Iterator[bytes]:
     yield b'{"inputs":{"amount":%b}}' % _repeat(b"0.5", 7_990_000)
     tensor = b'"name":"amount","shape":[7990000],"datatype":"FP64"'
     yield b'{"inputs":[{%b,"data":%b}]}' % (tensor, _repeat(b"0.5", 7_990_000))
+    yield b'{"inputs":[{"data":%b,"name":"%b"}]}' % (_repeat(b"1", 8_000_001), b"\\n" * 20_000_000)
     yield b'{"instances":[{"amount":%b}]}' % _repeat(b"0.5", 7_990_000)
 
 

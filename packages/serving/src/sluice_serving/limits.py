@@ -64,10 +64,10 @@ def check_values(values: int) -> None:
         raise _reject(f"exceeds the limit of {most:,} values", code="TooManyInputValues")
 
 
-def check_json_size(text: bytes, inputs: Collection[str] = ()) -> int:
+def check_json_size(text: bytes, inputs: Collection[str] | None = None) -> int:
     """Return an upper bound on the number of values in JSON, without parsing it.
 
-    The names of the model's inputs let it count the rows of columns and tensors too.
+    With the names of a model's `inputs`, the text is a prediction request whose rows are limited.
 
     Raises:
         RejectedRequestError: There are too many values or rows, or they are nested too deeply.
@@ -75,7 +75,7 @@ def check_json_size(text: bytes, inputs: Collection[str] = ()) -> int:
     if 2 * len(text) <= MAX_VALUES and _estimate_depth(text) <= MAX_DEPTH:
         return 2 * len(text)  # the densest JSON is `[[[…]]]`
     values = depth = commas = 0
-    rows = find_row_list(text, inputs)
+    rows = None if inputs is None or len(text) <= 2 * MAX_ROWS else find_row_list(text, inputs)
     earlier = sum(map(len, _iter_punctuation(text[: rows.start]))) if rows else 0
     for marks in _iter_punctuation(text):
         opens, closes = _is_bracket(marks, "{"), _is_bracket(marks, "}")

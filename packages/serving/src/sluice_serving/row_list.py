@@ -13,7 +13,7 @@ _STRING: Final = rb'"(?:[^"\\]++|\\.)*+"'
 _TOKEN: Final = re.compile(
     rb"(?P<key>%b)\s*+:|%b?|(?P<open>[\[{])|(?P<close>[\]}])" % (_STRING, _STRING)
 )
-_TENSOR_NAME: Final = re.compile(rb'"name"\s*+:\s*+(%b)' % _STRING)
+_TENSOR_NAME: Final = re.compile(rb'"name"\s*+:\s*+("[^"]{0,1024}+")')
 _ENVELOPE: Final = rb'{"(?:dataframe_records|instances|inputs)"'
 _ROWS: Final = re.compile(rb'(?:%b|{"dataframe_split"{"(?:data|index)")?\[' % _ENVELOPE)
 _COLUMN: Final = re.compile(rb"%b\[?{(%b)\[" % (_ENVELOPE, _STRING))
