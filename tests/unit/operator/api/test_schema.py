@@ -1,5 +1,6 @@
 """Conversion of types to structural schemas, which must not drop anything silently."""
 
+import json
 from typing import Annotated
 
 import pytest
@@ -103,4 +104,7 @@ def test_every_field_is_bounded_and_described(resource: Resource) -> None:
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.plural)
 def test_a_definition_is_small_enough_for_any_client(resource: Resource) -> None:
     """Client-side apply keeps a copy in an annotation of at most 256 KiB."""
-    assert len(str(build_definition(resource))) < 200_000
+    copy = json.dumps(build_definition(resource), separators=(",", ":"))
+    escapes = 5 * sum(map(copy.count, "<>&"))  # Go writes each of them as six characters
+    other_annotations = 16 * 1024
+    assert len(copy) + escapes + other_annotations < 256 * 1024
