@@ -122,10 +122,11 @@ spec:
                         and its neighbours.'
                       type: string
                       maxLength: 20
-                      pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                      pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                       x-kubernetes-validations:
-                      - rule: duration(self) <= duration('8760h')
-                        message: the duration is longer than a year; use at most 8760h
+                      - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                          + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                        message: longer than a year; use at most 365d
                     labels:
                       description: How long to wait for labels. Required for Accuracy and MeanAbsoluteError
                         on split traffic, and for LabelCoverage. Optional for Paired gates on labels,
@@ -138,12 +139,13 @@ spec:
                           description: Age at which a prediction is counted, with or without a label.
                           type: string
                           maxLength: 20
-                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                           x-kubernetes-validations:
-                          - rule: duration(self) > duration('0s')
+                          - rule: self.matches('[1-9]')
                             message: 0s leaves no time for labels to arrive; use a value such as 24h
-                          - rule: duration(self) <= duration('8760h')
-                            message: the duration is longer than a year; use at most 8760h
+                          - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                            message: longer than a year; use at most 365d
                         minCoverage:
                           description: Minimum share of each revision's mature predictions that must have
                             a label. Below it, the gate has no data. LabelCoverage, Paired gates and gates
@@ -212,12 +214,13 @@ spec:
                             by then.
                           type: string
                           maxLength: 20
-                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                           x-kubernetes-validations:
-                          - rule: duration(self) > duration('0s')
+                          - rule: self.matches('[1-9]')
                             message: 0s leaves no time for events to arrive; use a value such as 24h
-                          - rule: duration(self) <= duration('8760h')
-                            message: the duration is longer than a year; use at most 8760h
+                          - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                            message: longer than a year; use at most 365d
                         lowest:
                           description: Lower clipping bound for each prediction's sum of values. Set it
                             together with `highest`. With both, the test needs no assumption about the
@@ -620,9 +623,12 @@ spec:
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)
                     message: 'threshold: only supported for LatencyExceedance; remove it, or change the
                       metric'
-                  - rule: '!has(self.threshold) || duration(self.threshold) in [duration(''5ms''), duration(''10ms''),
-                      duration(''25ms''), duration(''50ms''), duration(''100ms''), duration(''250ms''),
-                      duration(''500ms''), duration(''1s''), duration(''2500ms''), duration(''5s''), duration(''10s'')]'
+                  - rule: '!has(self.threshold) || (168*int(duration(''0s''+self.threshold.find(''[0-9.]+w'').replace(''w'',''h'')))
+                      + 24*int(duration(''0s''+self.threshold.find(''[0-9.]+d'').replace(''d'',''h'')))
+                      + int(duration(''0s''+self.threshold.find(''[^wd]*$'')))) in [int(duration(''5ms'')),
+                      int(duration(''10ms'')), int(duration(''25ms'')), int(duration(''50ms'')), int(duration(''100ms'')),
+                      int(duration(''250ms'')), int(duration(''500ms'')), int(duration(''1s'')), int(duration(''2500ms'')),
+                      int(duration(''5s'')), int(duration(''10s''))]'
                     message: 'threshold: must be a latency histogram bucket boundary; use one of 5ms,
                       10ms, 25ms, 50ms, 100ms, 250ms, 500ms, 1s, 2500ms, 5s, 10s'
                   - rule: '!has(self.alpha) || (double(self.alpha) > 0.0 && double(self.alpha) <= 0.05)'

@@ -307,13 +307,34 @@ def alike(document: Document, admission: Admission) -> None:
     assert bool(ours) == bool(theirs), f"laptop: {ours or 'takes it'}; API: {theirs or 'takes it'}"
 
 
+@pytest.mark.parametrize(
+    ("least", "most", "is_valid"),
+    [
+        ("2160h", "90d", True),
+        ("2160h1ms", "90d", False),
+        ("1.5d", "1d12h", True),
+        ("2w", "13d23h", False),
+        ("0d", "52w1d", True),
+        ("0d", "52w1d1ms", False),
+        ("0d", "0w0.0d", False),
+        ("0d", "999999w", False),
+        ("", "1d", False),
+    ],
+)
+def test_both_compare_days_and_weeks_with_other_units(least, most, is_valid, admission) -> None:
+    document = deepcopy(CANARY)
+    step = next(one for one in document["spec"]["strategy"]["steps"] if "analysis" in one)
+    step["analysis"] |= {"minDuration": least, "maxDuration": most}
+    assert (not laptop_says(document), not admission.says(document)) == (is_valid, is_valid)
+
+
 LEAVES = [path for path, node in places(SCHEMA, CANARY["spec"]) if node["type"] == "string"]
 NUMBERS = [path for path, node in places(SCHEMA, CANARY["spec"]) if node["type"] == "integer"]
 TEXTS = st.one_of(
     st.text(max_size=24),
-    st.text("0123456789.hms", max_size=22),
+    st.text("0123456789.wdhms", max_size=22),
     st.text("abz09-.", max_size=70),
-    st.from_regex(r"[0-9]{1,7}(\.[0-9]{1,7})?(h|m|s|ms|Mi|Gi|)", fullmatch=True),
+    st.from_regex(r"[0-9]{1,7}(\.[0-9]{1,7})?(w|d|h|m|s|ms|Mi|Gi|)", fullmatch=True),
     st.sampled_from(["1.5\n", "10m\n", "-1", "+1", "1e3", " 1", "01", "1h1h", "9999h", "٣", "ﬀ"]),
 )
 QUIET = settings(

@@ -25,6 +25,8 @@ Port = Annotated[int, Field(ge=1, le=65535)]
 Count = Annotated[int, Field(ge=1, le=100)]
 User = Annotated[int, Field(ge=1)]
 """A user ID. Root (0) is rejected."""
+Duration = Annotated[str, Field(pattern=r"^\b(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?$")]
+"""A duration that is passed to Prometheus, which takes no fractions."""
 
 
 class Part(BaseModel):
@@ -165,7 +167,7 @@ class Monitor(Part):
 
     enabled: bool = False
     """Create a ServiceMonitor."""
-    interval: Annotated[str, Field(pattern=r"^\d+s$")] = "15s"
+    interval: Duration = "15s"
     """Scrape interval, at most 60s."""
     labels: dict[str, str] = {}
     """Labels that the Prometheus Operator selects this object by."""

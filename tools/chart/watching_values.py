@@ -7,6 +7,7 @@ from pydantic import Field
 from tools.chart.part import (
     Account,
     Chart,
+    Duration,
     Image,
     Name,
     NetworkPolicy,
@@ -17,8 +18,9 @@ from tools.chart.part import (
     sized,
 )
 
-Seconds = Annotated[str, Field(pattern=r"^\d+s$")]
-Period = Annotated[str, Field(pattern=r"^[1-9]\d*(s|m|h)$")]
+Period = Annotated[
+    str, Field(pattern=r"^\b([1-9]\d*w)?([1-9]\d*d)?([1-9]\d*h)?([1-9]\d*m)?([1-9]\d*s)?$")
+]
 Receiver = Annotated[
     dict[str, tuple[dict[str, object], ...]],
     Field(json_schema_extra={"propertyNames": {"pattern": "_configs$"}}),
@@ -83,11 +85,11 @@ class PrometheusValues(Chart):
     shared_operator: Annotated[str, Field(pattern=r"^([a-z0-9-]+\.[a-z0-9-]+)?$")] = ""
     """A shared operator in another namespace, as `SERVICE.NAMESPACE`. Its deployment metrics are
     kept only for this namespace."""
-    scrape_interval: Seconds = "5s"
+    scrape_interval: Duration = "5s"
     """Scrape interval, at most 60s. Use 5s for fast rollouts."""
-    scrape_timeout: Seconds = "4s"
+    scrape_timeout: Duration = "4s"
     """Scrape timeout. It must be shorter than the interval, and at most 10s."""
-    retention: Annotated[str, Field(pattern=r"^\d+(h|d|w)$")] = "15d"
+    retention: Duration = "15d"
     """How long samples are kept."""
     alertmanagers: tuple[str, ...] = ()
     """Existing Alertmanagers, each as `host:port` or a URL."""

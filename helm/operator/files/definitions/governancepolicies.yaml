@@ -125,10 +125,11 @@ spec:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -148,18 +149,21 @@ spec:
                             type: string
                             default: 24h
                             maxLength: 20
-                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                             x-kubernetes-validations:
-                            - rule: duration(self) <= duration('8760h')
-                              message: the duration is longer than a year; use at most 8760h
+                            - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) +
+                                24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                <= int(duration('8760h'))
+                              message: longer than a year; use at most 365d
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                   medium:
                     description: Changes to Medium.
                     type: object
@@ -208,10 +212,11 @@ spec:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -231,18 +236,21 @@ spec:
                             type: string
                             default: 24h
                             maxLength: 20
-                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                             x-kubernetes-validations:
-                            - rule: duration(self) <= duration('8760h')
-                              message: the duration is longer than a year; use at most 8760h
+                            - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) +
+                                24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                <= int(duration('8760h'))
+                              message: longer than a year; use at most 365d
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                   high:
                     description: Changes to High.
                     type: object
@@ -291,10 +299,11 @@ spec:
                         description: How long an approval is valid. 0s means that it does not expire.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -314,18 +323,21 @@ spec:
                             type: string
                             default: 24h
                             maxLength: 20
-                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                             x-kubernetes-validations:
-                            - rule: duration(self) <= duration('8760h')
-                              message: the duration is longer than a year; use at most 8760h
+                            - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) +
+                                24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                <= int(duration('8760h'))
+                              message: longer than a year; use at most 365d
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
               keys:
                 description: Keys that verify signed packages and stage results. List several to rotate
                   a key.

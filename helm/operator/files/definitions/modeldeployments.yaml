@@ -502,12 +502,14 @@ spec:
                                 the rollout.
                               type: string
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                           x-kubernetes-validations:
-                          - rule: '!has(self.duration) || duration(self.duration) > duration(''0s'')'
+                          - rule: '!has(self.duration) || self.duration.matches(''[1-9]'')'
                             message: 'duration: a pause of 0s has no effect; use a value such as 10m,
                               or remove the step'
                         analysis:
@@ -530,19 +532,23 @@ spec:
                               type: string
                               default: 0s
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                             maxDuration:
                               description: Time after which `onInconclusive` applies.
                               type: string
                               default: 1h
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                             onInconclusive:
                               description: Action if a gate is undecided after `maxDuration`.
                               type: string
@@ -552,10 +558,14 @@ spec:
                               - Rollback
                               - Proceed
                           x-kubernetes-validations:
-                          - rule: duration(self.maxDuration) > duration('0s')
+                          - rule: self.maxDuration.matches('[1-9]')
                             message: 'maxDuration: 0s leaves no time for a verdict; use a value such as
                               1h'
-                          - rule: duration(self.minDuration) <= duration(self.maxDuration)
+                          - rule: (168*int(duration('0s'+self.minDuration.find('[0-9.]+w').replace('w','h')))
+                              + 24*int(duration('0s'+self.minDuration.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.minDuration.find('[^wd]*$')))) <= (168*int(duration('0s'+self.maxDuration.find('[0-9.]+w').replace('w','h')))
+                              + 24*int(duration('0s'+self.maxDuration.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.maxDuration.find('[^wd]*$'))))
                             message: minDuration is longer than maxDuration; shorten minDuration
                         approval:
                           description: Wait for manual approval.
@@ -565,10 +575,12 @@ spec:
                               description: 'How long to wait. Default: indefinitely.'
                               type: string
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                             onTimeout:
                               description: Action if there is no approval within `timeout`.
                               type: string
@@ -577,7 +589,7 @@ spec:
                               - Pause
                               - Rollback
                           x-kubernetes-validations:
-                          - rule: '!has(self.timeout) || duration(self.timeout) > duration(''0s'')'
+                          - rule: '!has(self.timeout) || self.timeout.matches(''[1-9]'')'
                             message: 'timeout: 0s leaves no time to approve; use a value such as 24h'
                           - rule: self.onTimeout != 'Rollback' || has(self.timeout)
                             message: 'timeout: missing; onTimeout: Rollback requires it, for example 24h'
@@ -647,10 +659,12 @@ spec:
                               type: string
                               default: 1h
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                             onInconclusive:
                               description: Action if there is no result in time, or it is neither Safe
                                 nor Harm. After Proceed, the shadow waits for new labels.
@@ -687,23 +701,28 @@ spec:
                         type: string
                         default: 0s
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                       duration:
                         description: Maximum duration. If the gate is still undecided, the candidate is
                           rolled back.
                         type: string
                         maxLength: 20
-                        pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                         x-kubernetes-validations:
-                        - rule: duration(self) <= duration('8760h')
-                          message: the duration is longer than a year; use at most 8760h
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
                     x-kubernetes-validations:
-                    - rule: duration(self.duration) > duration('0s')
-                      message: 'duration: 0s leaves no time for a verdict; use a value such as 168h'
-                    - rule: duration(self.minDuration) <= duration(self.duration)
+                    - rule: self.duration.matches('[1-9]')
+                      message: 'duration: 0s leaves no time for a verdict; use a value such as 7d'
+                    - rule: (168*int(duration('0s'+self.minDuration.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+self.minDuration.find('[0-9.]+d').replace('d','h'))) +
+                        int(duration('0s'+self.minDuration.find('[^wd]*$')))) <= (168*int(duration('0s'+self.duration.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+self.duration.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.duration.find('[^wd]*$'))))
                       message: minDuration is longer than duration; shorten minDuration
                   ungated:
                     description: Allows a rollout without any enforced gate.
@@ -748,7 +767,7 @@ spec:
                     the first mirror step'
                 - rule: self.type != 'ABTest' || has(self.experiment)
                   message: 'experiment: missing; ABTest requires it, for example experiment: {weight:
-                    50, primaryGate: fast, duration: 168h}'
+                    50, primaryGate: fast, duration: 7d}'
                 - rule: self.type == 'ABTest' || !has(self.experiment)
                   message: 'experiment: only supported for ABTest; remove it, or set type: ABTest'
                 - rule: '!has(self.experiment) || self.experiment.weight <= self.maxWeightBeforeObjectives'
@@ -824,10 +843,11 @@ spec:
                         and its neighbours.'
                       type: string
                       maxLength: 20
-                      pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                      pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                       x-kubernetes-validations:
-                      - rule: duration(self) <= duration('8760h')
-                        message: the duration is longer than a year; use at most 8760h
+                      - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                          + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                        message: longer than a year; use at most 365d
                     labels:
                       description: How long to wait for labels. Required for Accuracy and MeanAbsoluteError
                         on split traffic, and for LabelCoverage. Optional for Paired gates on labels,
@@ -840,12 +860,13 @@ spec:
                           description: Age at which a prediction is counted, with or without a label.
                           type: string
                           maxLength: 20
-                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                           x-kubernetes-validations:
-                          - rule: duration(self) > duration('0s')
+                          - rule: self.matches('[1-9]')
                             message: 0s leaves no time for labels to arrive; use a value such as 24h
-                          - rule: duration(self) <= duration('8760h')
-                            message: the duration is longer than a year; use at most 8760h
+                          - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                            message: longer than a year; use at most 365d
                         minCoverage:
                           description: Minimum share of each revision's mature predictions that must have
                             a label. Below it, the gate has no data. LabelCoverage, Paired gates and gates
@@ -914,12 +935,13 @@ spec:
                             by then.
                           type: string
                           maxLength: 20
-                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                           x-kubernetes-validations:
-                          - rule: duration(self) > duration('0s')
+                          - rule: self.matches('[1-9]')
                             message: 0s leaves no time for events to arrive; use a value such as 24h
-                          - rule: duration(self) <= duration('8760h')
-                            message: the duration is longer than a year; use at most 8760h
+                          - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                            message: longer than a year; use at most 365d
                         lowest:
                           description: Lower clipping bound for each prediction's sum of values. Set it
                             together with `highest`. With both, the test needs no assumption about the
@@ -1322,9 +1344,12 @@ spec:
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)
                     message: 'threshold: only supported for LatencyExceedance; remove it, or change the
                       metric'
-                  - rule: '!has(self.threshold) || duration(self.threshold) in [duration(''5ms''), duration(''10ms''),
-                      duration(''25ms''), duration(''50ms''), duration(''100ms''), duration(''250ms''),
-                      duration(''500ms''), duration(''1s''), duration(''2500ms''), duration(''5s''), duration(''10s'')]'
+                  - rule: '!has(self.threshold) || (168*int(duration(''0s''+self.threshold.find(''[0-9.]+w'').replace(''w'',''h'')))
+                      + 24*int(duration(''0s''+self.threshold.find(''[0-9.]+d'').replace(''d'',''h'')))
+                      + int(duration(''0s''+self.threshold.find(''[^wd]*$'')))) in [int(duration(''5ms'')),
+                      int(duration(''10ms'')), int(duration(''25ms'')), int(duration(''50ms'')), int(duration(''100ms'')),
+                      int(duration(''250ms'')), int(duration(''500ms'')), int(duration(''1s'')), int(duration(''2500ms'')),
+                      int(duration(''5s'')), int(duration(''10s''))]'
                     message: 'threshold: must be a latency histogram bucket boundary; use one of 5ms,
                       10ms, 25ms, 50ms, 100ms, 250ms, 500ms, 1s, 2500ms, 5s, 10s'
                   - rule: '!has(self.alpha) || (double(self.alpha) > 0.0 && double(self.alpha) <= 0.05)'
@@ -1410,10 +1435,11 @@ spec:
                     type: string
                     default: 30m
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
               monitor:
                 description: Monitoring settings for the stable revision. If unset, the defaults apply.
                 type: object
@@ -1474,39 +1500,44 @@ spec:
                     type: string
                     default: 0s
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   interval:
                     description: Time between checks. By default it adapts to how fast rows arrive and
                       change.
                     type: string
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) >= duration('1s')
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) >= int(duration('1s'))
                       message: the interval is too short; use at least 1s, or remove it
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   maxAge:
                     description: Serving time after which a revision is stale. 0s disables the check.
                     type: string
                     default: 4320h
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   maxSilence:
                     description: Time without rows that raises an alarm. 0s disables the check. By default
                       it adapts to the longest gap so far.
                     type: string
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   kpis:
                     description: Business metrics computed from events that follow predictions.
                     type: array
@@ -1528,13 +1559,14 @@ spec:
                             by then.
                           type: string
                           maxLength: 20
-                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                           x-kubernetes-validations:
-                          - rule: duration(self) > duration('0s')
+                          - rule: self.matches('[1-9]')
                             message: no events would be counted within 0s of a prediction; use a value
                               such as 24h
-                          - rule: duration(self) <= duration('8760h')
-                            message: the duration is longer than a year; use at most 8760h
+                          - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                              + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                            message: longer than a year; use at most 365d
                         lowest:
                           description: Lower clipping bound for each prediction's sum of values. Set it
                             together with `highest`. With both, the test needs no assumption about the
@@ -1641,19 +1673,21 @@ spec:
                     type: string
                     default: 6h
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   checkInterval:
                     description: Time between two checks for changed data, code, packages and parameters.
                     type: string
                     default: 15m
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   minNewRecords:
                     description: Number of new records on Kafka topics from which `NewData` starts a run.
                       Defaults to 1.
@@ -1665,10 +1699,11 @@ spec:
                     type: string
                     default: 6h
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
                   maxRunsPerIncident:
                     description: Maximum number of runs that drift and decay start per incident.
                     type: integer
@@ -1696,8 +1731,13 @@ spec:
                     +([*]|([0-7]|sun|mon|tue|wed|thu|fri|sat)(-([0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/[1-9][0-9]?)?(,([*]|([0-7]|sun|mon|tue|wed|thu|fri|sat)(-([0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/[1-9][0-9]?)?)*$'')'
                   message: schedule is not a valid cron expression; specify minute, hour, day, month and
                     weekday, for example 30 4 * * 1
-                - rule: duration(self.minInterval) >= duration('1s') && duration(self.checkInterval) >=
-                    duration('1s') && duration(self.timeout) >= duration('1s')
+                - rule: (168*int(duration('0s'+self.minInterval.find('[0-9.]+w').replace('w','h'))) +
+                    24*int(duration('0s'+self.minInterval.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.minInterval.find('[^wd]*$'))))
+                    >= int(duration('1s')) && (168*int(duration('0s'+self.checkInterval.find('[0-9.]+w').replace('w','h')))
+                    + 24*int(duration('0s'+self.checkInterval.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.checkInterval.find('[^wd]*$'))))
+                    >= int(duration('1s')) && (168*int(duration('0s'+self.timeout.find('[0-9.]+w').replace('w','h')))
+                    + 24*int(duration('0s'+self.timeout.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.timeout.find('[^wd]*$'))))
+                    >= int(duration('1s'))
                   message: minInterval, checkInterval and timeout cannot be disabled; use at least 1s
               recording:
                 description: Stores inputs for backtests, reviews and retraining. If unset, they are not
@@ -1722,10 +1762,11 @@ spec:
                     type: string
                     default: 2160h
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
               access:
                 description: Authentication and rate limits.
                 type: object
@@ -1827,10 +1868,12 @@ spec:
                             type: string
                             default: 1s
                             maxLength: 20
-                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                             x-kubernetes-validations:
-                            - rule: duration(self) <= duration('8760h')
-                              message: the duration is longer than a year; use at most 8760h
+                            - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) +
+                                24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                <= int(duration('8760h'))
+                              message: longer than a year; use at most 365d
                           burst:
                             description: 'Number of requests allowed at once after an idle period. Default:
                               `requests`.'
@@ -1858,10 +1901,12 @@ spec:
                               type: string
                               default: 1s
                               maxLength: 20
-                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                               x-kubernetes-validations:
-                              - rule: duration(self) <= duration('8760h')
-                                message: the duration is longer than a year; use at most 8760h
+                              - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                                  + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                  <= int(duration('8760h'))
+                                message: longer than a year; use at most 365d
                             burst:
                               description: 'Number of requests allowed at once after an idle period. Default:
                                 `requests`.'
@@ -1892,10 +1937,12 @@ spec:
                             type: string
                             default: 1s
                             maxLength: 20
-                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                             x-kubernetes-validations:
-                            - rule: duration(self) <= duration('8760h')
-                              message: the duration is longer than a year; use at most 8760h
+                            - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) +
+                                24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                                <= int(duration('8760h'))
+                              message: longer than a year; use at most 365d
                           burst:
                             description: 'Number of requests allowed at once after an idle period. Default:
                               `requests`.'
@@ -1903,9 +1950,14 @@ spec:
                             maximum: 1000000000
                             minimum: 1
                     x-kubernetes-validations:
-                    - rule: (!has(self.perClient) || duration(self.perClient.per) >= duration('1s')) &&
-                        (!has(self.total) || duration(self.total.per) >= duration('1s')) && (!has(self.clients)
-                        || self.clients.all(c, duration(c.per) >= duration('1s')))
+                    - rule: (!has(self.perClient) || (168*int(duration('0s'+self.perClient.per.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+self.perClient.per.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.perClient.per.find('[^wd]*$')))) >= int(duration('1s')))
+                        && (!has(self.total) || (168*int(duration('0s'+self.total.per.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+self.total.per.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.total.per.find('[^wd]*$'))))
+                        >= int(duration('1s'))) && (!has(self.clients) || self.clients.all(c, (168*int(duration('0s'+c.per.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+c.per.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+c.per.find('[^wd]*$'))))
+                        >= int(duration('1s'))))
                       message: per must be at least 1s; to spread requests evenly, use a small burst instead
                 x-kubernetes-validations:
                 - rule: self.anonymous != (has(self.tokens) || has(self.oidc))
@@ -2016,11 +2068,15 @@ spec:
                       that is tried.
                     type: string
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
-                    - rule: duration(self) >= duration('10ms') && duration(self) <= duration('15s')
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) >= int(duration('10ms')) && (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h')))
+                        + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h'))) + int(duration('0s'+self.find('[^wd]*$'))))
+                        <= int(duration('15s'))
                       message: the timeout must be between 10ms and 15s; use a value such as 250ms
                 x-kubernetes-validations:
                 - rule: self.previous || has(self.default)
@@ -2056,22 +2112,25 @@ spec:
                       replicas.
                     type: string
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
-                    - rule: duration(self) > duration('0s')
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
+                    - rule: self.matches('[1-9]')
                       message: the target latency must be greater than 0; use a value such as 50ms
                   scaleDownDelay:
                     description: 'How long the load must stay low before replicas are removed. Default:
                       5 minutes.'
                     type: string
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
-                    - rule: duration(self) <= duration('1h')
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('1h'))
                       message: Kubernetes limits scaleDownDelay to one hour; use at most 1h
                 x-kubernetes-validations:
                 - rule: self.minReplicas <= self.maxReplicas
@@ -2155,11 +2214,13 @@ spec:
                     type: string
                     default: 1m
                     maxLength: 20
-                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                     x-kubernetes-validations:
-                    - rule: duration(self) <= duration('8760h')
-                      message: the duration is longer than a year; use at most 8760h
-                    - rule: duration(self) >= duration('1s')
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                      message: longer than a year; use at most 365d
+                    - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                        + int(duration('0s'+self.find('[^wd]*$')))) >= int(duration('1s'))
                       message: maxLag is too short, because records wait for their batch; use at least
                         1s
                 x-kubernetes-validations:
@@ -2249,24 +2310,28 @@ spec:
                 type: string
                 default: 10m
                 maxLength: 20
-                pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                 x-kubernetes-validations:
-                - rule: duration(self) >= duration('30s')
+                - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                    + int(duration('0s'+self.find('[^wd]*$')))) >= int(duration('30s'))
                   message: progressDeadline is too short for a model server to start; use at least 30s
-                - rule: duration(self) <= duration('8760h')
-                  message: the duration is longer than a year; use at most 8760h
+                - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                    + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                  message: longer than a year; use at most 365d
               noDataLimit:
                 description: Time without data after which a gate's `onNoData` applies.
                 type: string
                 default: 5m
                 maxLength: 20
-                pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
                 x-kubernetes-validations:
-                - rule: duration(self) >= duration('10s')
+                - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                    + int(duration('0s'+self.find('[^wd]*$')))) >= int(duration('10s'))
                   message: noDataLimit is too short, because metrics arrive only every few seconds; use
                     at least 10s
-                - rule: duration(self) <= duration('8760h')
-                  message: the duration is longer than a year; use at most 8760h
+                - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                    + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                  message: longer than a year; use at most 365d
               revisionHistoryLimit:
                 description: Number of finished attempts to keep in the status.
                 type: integer
@@ -2360,7 +2425,9 @@ spec:
               message: outputs and fallback.default cannot write your server's format; remove them, and
                 use fallback.previous
             - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.request) || self.gates.all(g,
-                !has(g.threshold) || duration(g.threshold).getSeconds() < self.model.request.timeoutSeconds))'
+                !has(g.threshold) || (168*int(duration(''0s''+g.threshold.find(''[0-9.]+w'').replace(''w'',''h'')))
+                + 24*int(duration(''0s''+g.threshold.find(''[0-9.]+d'').replace(''d'',''h''))) + int(duration(''0s''+g.threshold.find(''[^wd]*$''))))
+                / int(duration(''1s'')) < self.model.request.timeoutSeconds))'
               message: no response can be slower than model.request.timeoutSeconds; lower the gate's threshold
             - rule: '!(has(self.model.url) || has(self.model.image)) || (!self.strategy.steps.exists(s,
                 has(s.backtest)))'
@@ -2481,7 +2548,10 @@ spec:
               message: outputs and fallback require the Sluice gateway, which SeldonV1 does not use; remove
                 them, or use SeldonV2
             - rule: '!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g, !has(g.threshold)
-                || duration(g.threshold) < duration(self.fallback.timeout))'
+                || (168*int(duration(''0s''+g.threshold.find(''[0-9.]+w'').replace(''w'',''h''))) + 24*int(duration(''0s''+g.threshold.find(''[0-9.]+d'').replace(''d'',''h'')))
+                + int(duration(''0s''+g.threshold.find(''[^wd]*$'')))) < (168*int(duration(''0s''+self.fallback.timeout.find(''[0-9.]+w'').replace(''w'',''h'')))
+                + 24*int(duration(''0s''+self.fallback.timeout.find(''[0-9.]+d'').replace(''d'',''h'')))
+                + int(duration(''0s''+self.fallback.timeout.find(''[^wd]*$'')))))'
               message: fallback.timeout would end requests before they count as slow; raise it above the
                 threshold of every gate
             - rule: '!has(self.fallback) || !self.fallback.previous || self.strategy.type == ''Immediate''

@@ -52,7 +52,7 @@ class Approvals(ClientBase):
             request: The result of `approval_request`, or an item of `approvals`.
             role: `owner`, `validator` or `tester`.
             reason: The reason, which is recorded.
-            expires: How long the approval is valid, such as `720h`. The policy may shorten it.
+            expires: How long the approval is valid, such as `30d`. The policy may shorten it.
             by: Local mode only: the name to record. Defaults to your login name.
 
         Raises:

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
+from sluice._durations import Seconds
 from sluice._options import require_text
-from sluice._rollout import Rollout, check_timeout
+from sluice._rollout import Rollout, parse_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
@@ -211,19 +212,19 @@ class Deployments(ClientBase):
         ]
 
     @public
-    def delete(self, name: str, *, timeout: float | None = 120) -> None:
+    def delete(self, name: str, *, timeout: Seconds | None = 120) -> None:
         """Delete a deployment or another applied object, and wait until it is gone.
 
         Args:
             name: The name of a deployment, or `KIND/NAME`, such as `gatetemplate/house`.
-            timeout: The limit for the wait in seconds, or None for no limit.
+            timeout: The limit for the wait in seconds or as `10m`, or None for no limit.
         """
         from sluice.services.installation.choice import choose_installation
         from sluice.services.installation.object_names import parse_object_name
         from sluice.services.rollouts.waiting import wait_for_deletion
 
         require_text(name, "name")
-        check_timeout(timeout)
+        timeout = parse_timeout(timeout)
         choose_installation(self._target).delete(name)
         kind, plain = parse_object_name(name)
         if kind is None:

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import build_frame, format_card, format_table
-from sluice._rollout import check_timeout, show_progress
+from sluice._durations import Seconds
+from sluice._rollout import parse_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
@@ -283,13 +284,15 @@ class Retraining:
         return build_retraining(self._target, read_run(self._target, self._run))
 
     @public
-    def wait(self, *, timeout: float | None = WAIT_SECONDS, progress: bool = False) -> "Retraining":
+    def wait(
+        self, *, timeout: Seconds | None = WAIT_SECONDS, progress: bool = False
+    ) -> "Retraining":
         """Wait until the new model is promoted or proves unchanged, and return the finished run.
 
         A timeout or Ctrl-C ends only the wait, and the run continues.
 
         Args:
-            timeout: The limit in seconds, or None for no limit.
+            timeout: The limit in seconds or as `10m`, or None for no limit.
             progress: Whether to print each change to standard error.
 
         Raises:
@@ -301,7 +304,7 @@ class Retraining:
         from sluice.services.monitor import retraining
         from sluice.services.monitor.view import is_down
 
-        check_timeout(timeout)
+        timeout = parse_timeout(timeout)
         target, shown, seconds = self._target, "", math.inf if timeout is None else timeout
         with show_progress(is_shown=progress):
             for run in retraining.follow_run(target, self._run, seconds):

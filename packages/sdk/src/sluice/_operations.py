@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
+from sluice._durations import Seconds, to_seconds
 from sluice._operation_results import (
     Backup,
     Diagnosis,
@@ -197,7 +198,7 @@ class Operations(ClientBase):
         release: str = defaults.RELEASE,
         only: Iterable[str] = (),
         image: Iterable[str] = (),
-        wait: float | None = None,
+        wait: Seconds | None = None,
         progress: bool = False,
     ) -> Diagnosis:
         """Diagnose a cluster installation. A failed check is a result, not an exception.
@@ -226,7 +227,7 @@ class Operations(ClientBase):
             kubeconfig=self._target.kubeconfig,
             context=self._target.context,
         )
-        seconds = None if wait is None else _to_seconds(wait, "wait")
+        seconds = None if wait is None else to_seconds(wait, "wait")
         with show_progress(is_shown=progress):
             return build_diagnosis(
                 diagnose_with_models(
@@ -410,12 +411,6 @@ def _choose(choices: type[E], value: object, argument: str) -> E:
 def _to_number(value: object, argument: str) -> float:
     if not isinstance(value, Real):
         raise _reject(value, argument, "a number")
-    return float(value)
-
-
-def _to_seconds(value: object, argument: str) -> float:
-    if not (isinstance(value, Real) and float(value) >= 0):
-        raise _reject(value, argument, "a number of seconds")
     return float(value)
 
 

@@ -2,9 +2,11 @@
 
 import time
 from collections.abc import Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._boundary import public
+from sluice._durations import Seconds, to_seconds
 from sluice._ledger import Outcomes
 
 if TYPE_CHECKING:
@@ -32,7 +34,7 @@ class Predictions(Outcomes):
         subject_column: str | None = None,
         missing: Sequence[str] | None = None,
         token: str | None = None,
-        timeout: float = 30.0,
+        timeout: Seconds = 30.0,
     ) -> "pd.DataFrame":
         """Request a prediction for each row of a table from a deployment.
 
@@ -74,7 +76,9 @@ class Predictions(Outcomes):
             probabilities=probabilities,
             missing=[missing] if isinstance(missing, str) else missing,
             token=token,
-            timeout=timeout,
+            timeout=to_seconds(timeout, "timeout")
+            if isinstance(timeout, str | timedelta)
+            else timeout,
         )
         result = predict_rows(self._target, name, to_frame(table, "table"), options)
         self._recorded_at = time.monotonic() + _RECORDING_SECONDS
@@ -106,9 +110,9 @@ class Predictions(Outcomes):
         )
 
     @public
-    def flush_logs(self, timeout: float = 30.0) -> "LogStats":
+    def flush_logs(self, timeout: Seconds = 30.0) -> "LogStats":
         """Wait until the logs are sent, for at most `timeout` seconds, and return their counts."""
-        return self._find_logger().flush(timeout)
+        return self._find_logger().flush(to_seconds(timeout, "timeout"))
 
     def _find_logger(self) -> "PredictionLogger":
         return _LOGGERS.get(repr(self)) or self._create_logger()

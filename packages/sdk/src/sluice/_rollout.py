@@ -1,6 +1,5 @@
 """The rollout of a deployment, with its status, history and explanation."""
 
-import math
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from typing_extensions import override
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
+from sluice._durations import Seconds, to_seconds
 from sluice._options import require_text
 from sluice._rollout_results import (
     Attempt,
@@ -70,7 +70,7 @@ class Rollout:
 
     @public
     def wait(
-        self, *, timeout: float | None = WAIT_SECONDS, progress: bool = False, bake: bool = False
+        self, *, timeout: Seconds | None = WAIT_SECONDS, progress: bool = False, bake: bool = False
     ) -> RolloutStatus:
         """Wait until the model serves all requests, and return the status.
 
@@ -78,7 +78,7 @@ class Rollout:
         timeout or Ctrl-C ends only the wait, and the rollout continues.
 
         Args:
-            timeout: The limit in seconds, or None for no limit.
+            timeout: The limit in seconds or as `10m`, or None for no limit.
             progress: Whether to print each step to standard error.
             bake: Whether to also wait for the end of the bake period after the promotion, in which
                 guardrails can still roll the model back.
@@ -90,7 +90,7 @@ class Rollout:
         """
         from sluice.services.rollouts.waiting import wait_for_model
 
-        check_timeout(timeout)
+        timeout = parse_timeout(timeout)
         with show_progress(is_shown=progress):
             wait_for_model(self._target, self.name, self._model, timeout, bake=bake)
         return self.status()
@@ -287,15 +287,9 @@ def _format_mismatch(record: "ReplayedAttempt", number: int) -> str:
     )
 
 
-def check_timeout(timeout: float | None) -> None:
-    """Reject a timeout that is neither a number of seconds nor None."""
-    is_number = isinstance(timeout, int | float) and not math.isnan(timeout) and timeout >= 0
-    if timeout is not None and not is_number:
-        raise InvalidInputError(
-            f"`timeout` is {timeout!r}",
-            hint="pass a number of seconds, or None for no limit",
-            code="InvalidValue",
-        )
+def parse_timeout(timeout: Seconds | None) -> float | None:
+    """Return the seconds of a timeout, or None for no limit."""
+    return None if timeout is None else to_seconds(timeout, "timeout")
 
 
 @contextmanager

@@ -13,7 +13,8 @@ from sluice_base.environment import set_variables
 from sluice._boundary import public
 from sluice._client import Client
 from sluice._deployments import build_deploy_request
-from sluice._rollout import check_timeout
+from sluice._durations import Seconds
+from sluice._rollout import parse_timeout
 from sluice._training_request import require_mapping
 from sluice.errors import InvalidInputError, RolloutError, SluiceError
 from sluice.services.installation.model_version import ModelVersion
@@ -48,14 +49,14 @@ class _TaskClient(Client):
         request = build_deploy_request(model, name, policy, **arguments)
         return asdict(deploy_once(self._target, self._workspace, request, idempotency_key))
 
-    def run_wait(self, rollout: Any, *, bake: bool = True, timeout: float | None = None) -> Plain:
+    def run_wait(self, rollout: Any, *, bake: bool = True, timeout: Seconds | None = None) -> Plain:
         from sluice.services.deploy.task import DeployedModel, wait_for_verdict
 
         try:
             deployed = DeployedModel(**rollout)
         except TypeError:
             raise _reject("`rollout` must be the whole result of the deploy task") from None
-        check_timeout(timeout)
+        timeout = parse_timeout(timeout)
         return wait_for_verdict(self._target, self._workspace, deployed, timeout, bake=bake)
 
     def run_predict(self, **arguments: Any) -> Plain:

@@ -74,7 +74,7 @@ def test_an_invalid_object_is_refused_with_the_field(document, code, word):
     ("spec", "remedy"),
     [
         ({"namespaces": ["Default"]}, "write it in lower case"),
-        ({"classes": {"high": {"retention": "30d"}}}, "write 720h"),
+        ({"classes": {"high": {"retention": "30 days"}}}, "7d"),
         ({"freezes": [{"from": "2027-01-01", "until": "2027-02-01T00:00:00Z"}]}, "with a zone"),
         ({"freezes": [{"from": "2027-01-01T00:00:00Z", "until": "2027-02-01T00:00"}]}, "a zone"),
     ],

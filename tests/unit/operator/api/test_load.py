@@ -130,7 +130,7 @@ BAD = {
     "bad duration": (
         changed(f"{STEPS}.1.analysis.maxDuration", "1 hour"),
         "InvalidDuration",
-        ["'1 hour'", "30s", "10m", "1h30m"],
+        ["'1 hour'", "30s", "1h30m", "7d"],
     ),
     "least longer than most": (
         changed(f"{STEPS}.1.analysis.minDuration", "2h"),

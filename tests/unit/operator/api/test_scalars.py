@@ -26,7 +26,7 @@ def test_every_decimal_round_trips(millionths: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", "5", "1 h", "-1s", "1us", "1h\n", "1.2345s", "0.5ms", "9999999s"]
+    "text", ["", "5", "1 h", "-1s", "1us", "1h\n", "1.2345s", "0.5ms", "9999999s", "1d1d", "d"]
 )
 def test_an_invalid_duration_is_reported_with_a_valid_example(text: str) -> None:
     with raises(ValueError, "InvalidDuration", "30s"):
@@ -35,5 +35,12 @@ def test_an_invalid_duration_is_reported_with_a_valid_example(text: str) -> None
 
 def test_a_duration_is_limited_to_one_year() -> None:
     assert parse_duration("8760h") == LONGEST
-    with raises(ValueError, "DurationTooLong", "8760h"):
+    with raises(ValueError, "DurationTooLong", "365d"):
         parse_duration("8760h1ms")
+
+
+@pytest.mark.parametrize(
+    ("text", "stored"), [("90d", "2160h"), ("1.5d", "36h"), ("2w1d30m", "360h30m")]
+)
+def test_days_and_weeks_are_stored_as_hours_so_that_digests_stay(text: str, stored: str) -> None:
+    assert format_duration(parse_duration(text)) == stored

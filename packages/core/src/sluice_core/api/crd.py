@@ -25,6 +25,7 @@ from sluice_core.api.v1alpha1 import (
     Spec,
     TemplateSpec,
 )
+from sluice_core.api.validation.cel_durations import expand_durations
 from sluice_core.api.validation.rule import Rule
 from sluice_core.api.validation.validate import DURATION_RULE, RULES
 
@@ -326,7 +327,7 @@ def _build_validation(rule: Rule) -> Node:
     optional: Node = {"optionalOldSelf": True} if rule.allows_existing else {}
     if rule.offender:  # if the expression fails, the API server uses the plain message
         optional["messageExpression"] = f"{json.dumps(rule.message + ': ')} + {rule.offender}"
-    return {"rule": rule.cel, "message": rule.message, **optional}
+    return {"rule": expand_durations(rule.cel), "message": rule.message, **optional}
 
 
 def _find_nodes(rule: Rule, schema: Node) -> Iterator[Node]:

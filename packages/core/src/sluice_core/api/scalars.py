@@ -9,7 +9,8 @@ from pydantic_core.core_schema import ValidationInfo
 from sluice_base import durations
 from sluice_base.errors import InvalidValueError
 
-DURATION = r"^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$"
+_AMOUNT = r"[0-9]{1,6}(\.[0-9]{1,3})?"
+DURATION = rf"^\b({_AMOUNT}w)?({_AMOUNT}d)?({_AMOUNT}[hms]|[0-9]{{1,6}}ms){{0,4}}$"
 """Allows only whole milliseconds, so that durations round-trip without loss."""
 DURATION_LENGTH = 20
 LONGEST = timedelta(hours=8760)
@@ -27,34 +28,28 @@ URI = r"^([a-z][a-z0-9+.-]*://|models:/)."
 
 
 def parse_duration(text: Any) -> timedelta:
-    """Parse a Go-style duration such as `1h30m`, `90s` or `500ms`.
-
-    Days and weeks are not allowed, because the API server's rules (CEL) cannot read them.
+    """Parse a duration such as `90d`, `1h30m` or `500ms`. Weeks and days come first.
 
     Raises:
         ValueError: The text is not a valid duration. The message gives an example.
-
-    Source: https://pkg.go.dev/time#ParseDuration, without sign and without units below ms.
     """
     if isinstance(text, timedelta):
         return text
     if not isinstance(text, str) or len(text) > DURATION_LENGTH or not _matches(DURATION, text):
-        remedy = "use a value such as 30s, 10m or 1h30m"
-        if days := re.fullmatch(r"([0-9]{1,3})d", str(text)):
-            remedy = f"the largest unit is the hour, so write {24 * int(days[1])}h"
         raise InvalidValueError(
-            f"{text!r} is not a valid duration; {remedy}", code="InvalidDuration"
+            f"{text!r} is not a valid duration; use a value such as 30s, 1h30m or 7d",
+            code="InvalidDuration",
         )
     span = durations.parse_duration(text)
     if span > LONGEST:
         raise InvalidValueError(
-            f"{text} is longer than a year; use at most 8760h", code="DurationTooLong"
+            f"{text} is longer than a year; use at most 365d", code="DurationTooLong"
         )
     return span
 
 
 def format_duration(duration: timedelta) -> str:
-    """Return the shortest text that `parse_duration` parses to the same duration."""
+    """Return the stored form of a duration. It has no days, because digests cover it."""
     millis = round(duration / timedelta(milliseconds=1))
     parts = []
     for unit, size in (("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)):

@@ -24,6 +24,8 @@ class Rule:
     cel: str
     """The expression that the API server evaluates. True means valid.
 
+    `duration(...)` also reads days and weeks, and returns nanoseconds. See `cel_durations.py`.
+
     Source: https://kubernetes.io/docs/reference/using-api/cel/
     """
     message: str

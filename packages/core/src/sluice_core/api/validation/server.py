@@ -202,7 +202,7 @@ SERVER = (
     _build_relay_rule(
         "threshold-is-below-the-timeout",
         "!has(self.model.request) || self.gates.all(g, !has(g.threshold)"
-        " || duration(g.threshold).getSeconds() < self.model.request.timeoutSeconds)",
+        " || duration(g.threshold) / duration('1s') < self.model.request.timeoutSeconds)",
         lambda one, spec: (
             not one.request
             or all(

@@ -113,7 +113,7 @@ def _experiment_is_needed(spec: Spec) -> Iterator[str]:
     if spec.strategy.type is StrategyType.AB_TEST and spec.strategy.experiment is None:
         yield (
             "spec.strategy.experiment: missing; ABTest requires it, for example {weight: 50,"
-            " primaryGate: fast, duration: 168h}"
+            " primaryGate: fast, duration: 7d}"
         )
 
 
@@ -297,7 +297,7 @@ STRATEGY = (
         at="spec.strategy",
         cel="self.type != 'ABTest' || has(self.experiment)",
         message="experiment: missing; ABTest requires it, for example experiment: {weight: 50,"
-        " primaryGate: fast, duration: 168h}",
+        " primaryGate: fast, duration: 7d}",
         check=_experiment_is_needed,
     ),
     Rule(
@@ -377,7 +377,7 @@ def _experiment_takes_time(spec: Spec) -> Iterator[str]:
     if experiment is not None and experiment.duration == _ZERO:
         yield (
             "spec.strategy.experiment.duration: 0s leaves no time for a verdict; use a value such"
-            " as 168h"
+            " as 7d"
         )
 
 
@@ -436,7 +436,7 @@ STEP = (
         name="experiment-takes-time",
         at="spec.strategy.experiment",
         cel="duration(self.duration) > duration('0s')",
-        message="duration: 0s leaves no time for a verdict; use a value such as 168h",
+        message="duration: 0s leaves no time for a verdict; use a value such as 7d",
         check=_experiment_takes_time,
     ),
     Rule(

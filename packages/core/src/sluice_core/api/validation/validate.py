@@ -28,7 +28,7 @@ DURATION_RULE = Rule(
     name="durations-end",
     at="*",
     cel="duration(self) <= duration('8760h')",
-    message="the duration is longer than a year; use at most 8760h",
+    message="longer than a year; use at most 365d",
     kinds=(*WITH_GATES, "GovernancePolicy"),
 )
 """Applies to every duration field. `crd.py` attaches it to them."""
