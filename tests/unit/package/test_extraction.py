@@ -132,3 +132,73 @@ def test_cause_quotes_only_text_that_looks_like_a_class_or_a_field(text):
         with pytest.raises(UnreadableBodyError) as raised:
             PredictionReader(BOTH).read(document)
         assert (text in str(raised.value)) == (text == "LABEL_1")
+
+
+def as_objects(row):
+    return [{"rank": n, "kind": name, "p": share} for n, (name, share) in enumerate(row)]
+
+
+def as_lists(row):
+    return {"top_classes": [name for name, _ in row], "p": [share for _, share in row]}
+
+
+def as_columns(rows):
+    return {key: [as_lists(one)[key] for one in rows] for key in ("top_classes", "p")}
+
+
+def as_tensors(rows):
+    return [
+        {"name": key, "shape": [len(rows), 2], "data": [one for row in column for one in row]}
+        for key, column in as_columns(rows).items()
+    ]
+
+
+RANKINGS = {
+    "[*][*].p": lambda rows: list(map(as_objects, rows)),
+    "[][].p": lambda rows: list(map(as_objects, rows)),
+    "[*][0].p": lambda rows: list(map(as_objects, rows)),
+    "map(&all[*].p, @)": lambda rows: [{"all": as_objects(one)} for one in rows],
+    "[*][*].q": lambda rows: [[{"of": {"id": k}, "q": v} for k, v in one] for one in rows],
+    "[*][*][1]": lambda rows: [[[str(k), v] for k, v in one] for one in rows],
+    "[*].values(@)": lambda rows: [{str(k): v for k, v in one} for one in rows],
+    "[*].p": lambda rows: list(map(as_lists, rows)),
+    "[*].p[-1]": lambda rows: list(map(as_lists, rows)),
+    "p || other": as_columns,
+    "[?name=='p'] | [0]": as_tensors,
+}
+
+
+@pytest.mark.parametrize("score", RANKINGS)
+@pytest.mark.parametrize(("no", "yes"), [("no", "yes"), (0, 1)])
+def test_sorted_scores_are_matched_by_name(score, no, yes):
+    rows = [[(yes, 0.75), (no, 0.25)], [(no, 0.875), (yes, 0.125)], [(yes, 1), (no, 0)]]
+    reader = PredictionReader({"score": score, "classes": [str(no), str(yes)]})
+    for count in (1, 2, 3):
+        found = reader.read(RANKINGS[score](rows[:count]), {count})
+        assert found.predictions == [str(one) for one in (yes, no, yes)][:count]
+        assert found.confidences == [0.75, 0.875, 1][:count]
+
+
+@pytest.mark.parametrize(
+    ("document", "expected"),
+    [
+        ({"classes": [1, 0], "p": [[0.75, 0.25]] * 3}, "111"),
+        ({"classes": [1, 0], "p": [[0.75, 0.25]] * 2}, "11"),
+        ({"classes": [1, 0], "p": [[0.25, 0.75], [0.75, 0.25]]}, "10"),
+        ({"labels": [1, 0], "p": [0.75, 0.25]}, "10"),
+        ({"features": [1, 0], "p": [0.25, 0.75]}, "1"),
+        ({"top": as_objects([(1, 0.75), (0, 0.25)]), "p": [0.25, 0.75]}, "1"),
+    ],
+)
+def test_a_header_names_scores_but_predictions_and_inputs_do_not(document, expected):
+    reader = PredictionReader({"score": "p", "classes": ["0", "1"]})
+    assert "".join(reader.read(document, {len(expected)}).predictions) == expected
+
+
+def test_unclear_names_are_not_read_by_position():
+    reader = PredictionReader(SCORE | {"score": "[*].p"})
+    assert reader.read(as_objects([("stay", 0.25), ("go", 0.75)]), {1}).predictions == ["yes"]
+    with pytest.raises(UnreadableBodyError, match="order varies"):
+        reader.read(as_objects([("go", 0.75), ("stay", 0.25)]), {1})
+    with pytest.raises(UnreadableBodyError, match="different orders"):
+        reader.read([{"a": "no", "b": "yes", "p": 1}, {"a": "yes", "b": "no", "p": 0}], {1})

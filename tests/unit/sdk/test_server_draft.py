@@ -29,6 +29,8 @@ GOOD, BAD = {"label": "POSITIVE", "score": 0.75}, {"label": "NEGATIVE", "score":
 TABLE = pd.DataFrame(
     {"age": range(600), "town": ["a", "b", "Secretville"] * 200, "y": [0, 1] * 300}
 )
+RANKING = [{"kind": "POSITIVE", "p": 0.75}, {"kind": "NEGATIVE", "p": 0.25}]
+TWO = {"request": '{"shop": 1, "age": 30}\n{"shop": 1, "age": 60}\n'}
 SAMPLE = {"sample": TABLE, "target": "y"}
 RARE = SAMPLE | {"sample": TABLE.assign(y=1 * (TABLE["age"] < 30))}
 
@@ -76,6 +78,7 @@ FORMATS = {
         ["0"],
         [0.75],
     ),
+    "fastapi-sorted": (ROW, {"all": RANKING}, MOODS, ["POSITIVE"], [0.75]),
     "bentoml": ({"rows": [[1, 2], [3, 4]]}, [1, 0], BINARY, ["1", "0"], None),
     "mlflow-records": ({"dataframe_records": [ROW]}, {"predictions": [2.5]}, AMOUNT, [2.5], None),
     "mlflow-frame": (
@@ -143,6 +146,11 @@ def test_the_drafted_expressions_read_each_format(draft, name):
     ("response", "options", "remedy"),
     [
         ([1], {}, "`classes`"),
+        (RANKING, BINARY, "named POSITIVE.*not the classes"),
+        ("[1]", BINARY | TWO, "1 response for 2 requests"),
+        ("[1] [7]", BINARY | TWO, "request 2: the prediction 7"),
+        ("[1] [0]", BINARY | TWO | {"request_id": "shop"}, "the same `shop`"),
+        ('{"label": 1, "p": [0.9, 0.1]} {"label": 0, "p": [0.6, 0.4]}', BINARY | TWO, "sorted"),
         ([1], {"classes": "0,1"}, "objective='detect'"),
         ([1], BINARY | {"objective": "detect"}, "positive='1'"),
         ([1], BINARY | {"objective": "score"}, "pass `score`"),
@@ -321,6 +329,16 @@ def test_the_next_version_keeps_the_path_and_the_first_model(draft, more):
     after = before.model.model_validate(found)
     assert (after.request.path, after.request.server_path) == (before.model.request.path, "/two")
     assert after.first.uri == before.model.uri
+
+
+def test_each_request_of_a_file_is_sent_once_and_a_constant_reading_is_reported(draft):
+    Path("requests.jsonl").write_text(TWO["request"], "utf-16")
+    with ScriptedServer() as server:
+        server.script = respond(b"1")
+        with pytest.warns(sluice.SluiceWarning, match="for all 2 requests"):
+            model = draft("requests.jsonl", None, server.url, **BINARY).model
+    assert [json.loads(one.body)["age"] for one in server.received] == [30, 60]
+    assert json.loads(model.request.example)["age"] == 30
 
 
 def trickle():

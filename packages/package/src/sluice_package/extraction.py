@@ -16,6 +16,7 @@ from jmespath.visitor import TreeInterpreter
 from sluice_package.errors import PackageError
 from sluice_package.portable.problems import format_names, format_value
 from sluice_package.predictor import Predictions
+from sluice_package.score_names import ScoreNames, UnclearNamesError
 
 Rows: TypeAlias = list[dict[str, Any]] | dict[str, list[Any]]
 """An object for each row, or a list for each column."""
@@ -124,9 +125,6 @@ class PredictionReader:
             Expression(f"response.{name}", response[name]) if response.get(name) else None
             for name in ("prediction", "score", "confidence")
         )
-        labels, has_labels = re.subn(r"\bscore(s?)$", r"label\1", response.get("score") or "")
-        self._labels = Expression("response.score", labels) if has_labels else None
-        """Hugging Face sorts scores by value, so only the labels beside them show their classes."""
         declared = tuple(response.get("classes") or ())
         self.classes = spell_classes(declared)
         numbers = {number: one for one in self.classes if math.isfinite(number := _to_number(one))}
@@ -134,6 +132,10 @@ class PredictionReader:
         """Whether labels must match a class exactly, because the classes are not numbers."""
         self._names: dict[Any, str] = dict(zip(declared, self.classes, strict=True))
         self._names.update(numbers)
+        self._names |= {one: one for one in self.classes}
+        self.score_names = ScoreNames(response.get("score") or "", self.classes, self._find_class)
+        self.has_named_scores = False
+        """Whether the latest response had a class name beside each score."""
         self._places = {one: place for place, one in enumerate(self.classes)}
         self.has_confidence = bool(self._score or self._confidence)
         self.positive: str | None = None
@@ -161,7 +163,7 @@ class PredictionReader:
             predictions = list(map(self._read_class if self.classes else _read_amount, values))
             rows = (len(values),)
         if self._score:
-            scores = self._read_scores(self._score, document, rows)
+            scores = self._read_scores(self._score, document, rows, predictions)
             predictions = predictions or list(map(self._decide, scores))
             pairs = zip(scores, predictions, strict=True)
             confidences = [row[self._places[one]] for row, one in pairs]
@@ -182,11 +184,14 @@ class PredictionReader:
             return "response.positive is not one of `classes`"
         return ""
 
-    def _read_class(self, value: Any) -> str:
+    def _find_class(self, value: Any) -> str | None:
         found = None if type(value) in {list, dict} else self._names.get(value)
         if found is None and type(value) is str:
             found = self._names.get(_to_number(_TRUTHS.get(value.lower(), value)))
-        if found is None:
+        return found
+
+    def _read_class(self, value: Any) -> str:
+        if (found := self._find_class(value)) is None:
             raise UnreadableBodyError(
                 f"the prediction {_describe(value)} is not in response.classes"
                 f" ({format_names(self.classes)})",
@@ -195,22 +200,22 @@ class PredictionReader:
         return found
 
     def _read_scores(
-        self, score: Expression, document: Any, rows: Collection[int]
+        self, score: Expression, document: Any, rows: Collection[int], predicted: list[str]
     ) -> list[list[float]]:
         """Return the probability of each class in each row."""
         values, width = _list_values(score.select(document)), len(self.classes)
         is_flat = bool(values) and type(values[0]) not in {list, dict} and not len(values) % width
         has_pairs = len(values) not in rows and len(values) // width in rows
-        if is_split := is_flat and (width > _BINARY or has_pairs):
+        if is_flat and (width > _BINARY or has_pairs):
             values = _split(values, width)
         _check_count(score, len(values), rows)
-        if self._labels and values and type(values[0]) is list:
-            with suppress(UnreadableBodyError):
-                labels = _list_values(self._labels.select(document))
-                labels = _split(labels, width) if is_split else labels
-                if len(labels) == len(values):
-                    values = list(map(_pair_scores, labels, values))
-        return list(map(self._read_score, values))
+        try:
+            named = self.score_names.match(document, values, predicted)
+        except UnclearNamesError as error:
+            problem = f"the scores of {score.name} cannot be matched to classes: {error}"
+            raise UnreadableBodyError(problem, code="InvalidScore") from None
+        self.has_named_scores = named is not None
+        return list(map(self._read_score, named or values))
 
     def _read_score(self, value: Any) -> list[float]:
         width = len(self.classes)
@@ -235,12 +240,6 @@ class PredictionReader:
             return self.classes[shares.index(max(shares))]
         place = self._places[self.positive]
         return self.classes[place if shares[place] >= self._threshold else 1 - place]
-
-
-def _pair_scores(labels: Any, scores: Any) -> Any:
-    if type(labels) is type(scores) is list and len(labels) == len(scores):
-        return list(map(list, zip(labels, scores, strict=True)))
-    return scores
 
 
 def _is_pair(value: Any) -> bool:

@@ -21,8 +21,6 @@ from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
 from sluice_package.extraction import (
     Expression,
-    PredictionReader,
-    UnreadableBodyError,
     count_rows,
     spell_classes,
 )
@@ -35,7 +33,8 @@ from sluice.services.messages.text import format_count
 from sluice.services.own_server import detect
 from sluice.services.own_server.detect import BINARY, ask_for
 from sluice.services.own_server.options import Server
-from sluice.services.own_server.probe import read_body, read_secret, save_secret, send_request
+from sluice.services.own_server.probe import read_bodies, read_secret, save_secret, send_request
+from sluice.services.own_server.reading import check_ids, check_names, check_predictions
 from sluice.services.own_server.sample import Sample, store_sample
 
 Policy = TypeVar("Policy")
@@ -55,7 +54,6 @@ GOALS: Final = Text(
     "{--objective classify} if both are common, or {--objective detect} and {--positive} if one is"
     " rare, or {--objective score} if only the probabilities matter"
 )
-_SHOWN: Final = 3
 
 
 def list_options(given: Server) -> set[str]:
@@ -179,13 +177,10 @@ def draft_model(
         ExternalError: A server is unavailable.
     """
     given = _normalize(given)
-    (model, urls), request = _locate(given), read_body(given.request, "--request")
+    (model, urls), requests = _locate(given), read_bodies(given.request, "--request")
     secret = read_secret(target, given.secret, urls) if given.secret else {}
-    if given.response is None:
-        answers = {url: send_request(url, request, secret) for url in urls}
-    else:
-        answers = {"the saved response": read_body(given.response, "--response")}
-    answer = next(iter(answers.values()))
+    answers = _collect_responses(given, urls, requests, secret)
+    request, answer = requests[0], next(iter(answers.values()))[0]
     selector = given.rows or detect.detect_rows(request, answer)
     rows = Expression("request.rows", selector).select(request)
     if not (count := count_rows(rows, len(given.features))):
@@ -196,10 +191,12 @@ def draft_model(
     if urls[0].endswith(":predict"):  # TensorFlow Serving responds in the format of the request
         either = [key for key, one in response.items() if one in ("predictions", "outputs")]
         response |= dict.fromkeys(either, "predictions || outputs")
-    _show_predictions(response, answers, count)
+    selected = map(Expression("request.rows", selector).select, requests)
+    counts = [count_rows(one, len(given.features)) for one in selected]
+    check_predictions(given, response, answers, counts)
     model = {**model, "request": {**model["request"], "rows": selector, **_keep_example(request)}}
     if given.request_id:
-        inform(f"request: ID {Expression('request.id', given.request_id).select(request)!r}")
+        check_ids(given.request_id, requests)
         model["request"]["id"] = given.request_id
     model |= {"response": response, "objective": {"goal": objective.goal.value}}
     with TemporaryDirectory(prefix="sluice-sample-") as folder:
@@ -211,6 +208,17 @@ def draft_model(
         save_secret(target, given.secret, secret)
         model["secretName"] = given.secret
     return model | ({"allowMirroring": True} if given.allow_mirroring else {}), policy
+
+
+def _collect_responses(
+    given: Server, urls: Sequence[str], requests: Sequence[Any], secret: Mapping[str, str]
+) -> dict[str, list[Any]]:
+    if given.response is None:
+        return {url: [send_request(url, one, secret) for one in requests] for url in urls}
+    if len(saved := read_bodies(given.response, "--response")) != len(requests):
+        counts = format_count(len(saved), "response"), format_count(len(requests), "request")
+        raise ask_for("found {} for {}".format(*counts), Text("save one for each in {--response}"))
+    return {"the saved response": saved}
 
 
 def redraft_model(target: Target, name: str, given: Server, body: Object) -> Object:
@@ -270,7 +278,8 @@ def _describe_response(
     if "score" in response:
         score = Expression("response.score", response["score"]).select(answer)
         is_single = detect.is_single(score, rows)
-        if not (is_single or given.classes or detect.has_class_names(score)):
+        is_named = check_names(given, response | {"classes": classes}, answer, rows)
+        if not (is_single or given.classes or is_named or detect.has_class_names(score)):
             problem = (
                 f"the response does not show the order of the classes in `{response['score']}`"
             )
@@ -335,26 +344,3 @@ def _choose_positive(
         hint = Text("pass {} or {}", first, second)
         raise ask_for(f"one response does not show which class {what}", hint)
     return positive
-
-
-def _show_predictions(response: Object, answers: Mapping[str, Any], rows: int) -> None:
-    """Read each response as a relay will."""
-    texts = (f"{key} `{', '.join(v) if key == 'classes' else v}`" for key, v in response.items())
-    inform(f"response: {', '.join(texts)}")
-    reader = PredictionReader(response)
-    for source, answer in answers.items():
-        try:
-            found = reader.read(answer, {rows})
-        except UnreadableBodyError as error:
-            raise SpecError.wrap(error, f"{source}: ") from error
-        shown = [repr(one) for one in found.predictions[:_SHOWN]]
-        for row, share in enumerate((found.confidences or ())[:_SHOWN]):
-            shown[row] += f" with probability {share:.3g}"
-        inform(f"{source} predicts {', '.join(shown)}{', …' * (rows > _SHOWN)}")
-        if found.confidences and min(found.confidences) < 1 / len(reader.classes):
-            warn(
-                Text(
-                    "a predicted class is not the most probable one; unless the server has its own"
-                    " threshold, check {--positive}, {--score} and the order of {--classes}"
-                )
-            )

@@ -16,9 +16,11 @@ class Server:
     """The URL for predictions, such as `http://localhost:8000/predict`."""
     _: KW_ONLY
     request: Any = field(default=None, repr=False)
-    """The body of one request: a dict or list, JSON text, or a file."""
+    """The body of one request: a dict or list, JSON text, or a file. A text or file can have
+    several, as in JSON Lines. The draft is checked on each, and stores the first.
+    """
     response: Any = field(default=None, repr=False)
-    """A saved response to that request. With it, no request is sent."""
+    """A saved response to each request. With it, no request is sent."""
     version: str = ""
     """Your name for this version. A new deployment starts with `1`."""
     candidate: str = ""

@@ -24,26 +24,38 @@ from sluice.services.messages.notices import inform
 
 TIMEOUT_SECONDS = 15.0
 MAX_BYTES: Final = 8 << 20
+MAX_BODIES: Final = 20
 _EXCERPT: Final = 300
 _OFFLINE: Final = Text(
     "start the server, or if this machine cannot reach it, pass a saved response with {--response}"
 )
 
 
-def read_body(given: Any, flag: str) -> Any:
-    """Return the JSON document that a value, a JSON text or a file contains."""
+def read_bodies(given: Any, flag: str) -> list[Any]:
+    """Return the JSON documents that a value, a text or a file contains, up to `MAX_BODIES`."""
     try:
         if isinstance(given, str) and re.match(r'\s*([{\["]|(-?[\d.]+|true|false)$)', given):
-            return json.loads(given)
+            return _parse_documents(given)
         if isinstance(given, str | os.PathLike):
-            return json.loads(Path(given).expanduser().read_bytes())
-        return json.loads(json.dumps(given))
+            data = Path(given).expanduser().read_bytes()
+            return _parse_documents(data.decode(json.detect_encoding(data)))
+        return [json.loads(json.dumps(given))]
     except (OSError, TypeError, ValueError, RecursionError) as error:
         raise SpecError(
             Text("cannot read {} as JSON: {}", Option(flag), error),
-            hint="pass one JSON body, or the path of a file with it",
+            hint="pass one JSON body, or a file with one or more",
             code="InvalidJson",
         ) from None
+
+
+def _parse_documents(text: str) -> list[Any]:
+    found: list[Any] = []
+    while not found or (text.strip() and len(found) < MAX_BODIES):
+        document, end = json.JSONDecoder().raw_decode(text := text.lstrip())
+        found, text = [*found, document], text[end:]
+    if text.strip():
+        inform(f"only the first {MAX_BODIES} bodies are used")
+    return found
 
 
 def read_secret(target: Target, name: str, urls: Sequence[str]) -> dict[str, str]:
