@@ -130,6 +130,8 @@ class TakenOut(_Said):
     """
     unanswered: int = 0
     """New labels and events that have no matching prediction yet."""
+    unsampled: int = 0
+    """Labels and events whose prediction is not in the ledger's sample. They are not `new`."""
     contradictions: tuple[ContradictionOut, ...] = ()
     """The first 100 conflicting records."""
     unpredicted: tuple[str, ...] = ()

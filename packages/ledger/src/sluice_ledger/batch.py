@@ -72,6 +72,8 @@ class BatchResult:
     """Labels that replaced an earlier label."""
     unanswered: int = 0
     """New labels and events that have no matching prediction yet."""
+    unsampled: int = 0
+    """Labels and events whose prediction is not in the ledger's sample. They are not `new`."""
     contradictions: tuple[Contradiction, ...] = ()
     """The first conflicting records."""
     unpredicted: tuple[str, ...] = ()

@@ -91,7 +91,7 @@ _LACKS = {
 }
 _UNKNOWN_PATHS = {f"{path}: Not Found; see /v1/openapi.json": lack for path, lack in _LACKS.items()}
 """The 404 messages of an older service. A proxy or a wrong URL returns a different text."""
-_COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered")
+_COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered", "unsampled")
 ResponseModel = TypeVar("ResponseModel")
 Record = Prediction | Label | KpiEvent | LargeRecord
 logger = logging.getLogger(__name__)

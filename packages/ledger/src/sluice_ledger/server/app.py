@@ -108,6 +108,8 @@ def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) ->
         for fate in ("new", "known", "contradicting", "erased", "corrected"):
             service.metrics.records.labels(record_type.name, fate).inc(getattr(result, fate))
         service.metrics.records.labels(record_type.name, "refused").inc(len(refused))
+        if result.unsampled:
+            service.metrics.records.labels(record_type.name, "unsampled").inc(result.unsampled)
         expiry.report(result)
         return build_response(result, refused)
 

@@ -181,6 +181,7 @@ def describe_result(result: BatchResult, refused: Sequence[Refusal]) -> dict[str
     optional = {
         "corrected": result.corrected,
         "unanswered": result.unanswered,
+        "unsampled": result.unsampled,
         "contradictions": [asdict(one) for one in result.contradictions],
         "unpredicted": list(result.unpredicted),
         "refused_in_all": len(refused) if len(refused) > MAX_REPORTED else 0,

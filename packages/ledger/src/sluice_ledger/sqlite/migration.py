@@ -28,6 +28,8 @@ Version 10 did not link subjects to requests. Its unkeyed digests of users stay 
 Version 11 had no pair log or counts by true class. They start with the next prediction.
 
 Version 12 had no recorded inputs. Their tables start empty.
+
+Version 13 had no archive. Its tables start empty.
 """
 
 import sqlite3
@@ -47,6 +49,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_11,
     TO_VERSION_12,
     TO_VERSION_13,
+    TO_VERSION_14,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -64,6 +67,7 @@ _TO = {
     11: TO_VERSION_11,
     12: TO_VERSION_12,
     13: TO_VERSION_13,
+    14: TO_VERSION_14,
 }
 
 

@@ -13,6 +13,7 @@ had before they were corrected in a file before version 7.
 A new file gets the tables of version 6 and then those of later versions, like a migrated one.
 """
 
+from sluice_ledger.sqlite.archive_schema import ARCHIVE_TABLES
 from sluice_ledger.sqlite.audit_schema import AUDIT_TABLES
 from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES
@@ -24,7 +25,7 @@ from sluice_ledger.sqlite.served_schema import SERVED_TABLES
 from sluice_ledger.sqlite.subject_schema import SUBJECT_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 13
+VERSION = 14
 COUNTS_VERSION = 7
 """The first version that counts on write."""
 
@@ -114,7 +115,7 @@ CREATE TABLE pair (
 TABLES = (
     f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
     f"{NAMESPACE_TABLES}{SERVED_TABLES}{AUDIT_TABLES}{SUBJECT_TABLES}{PAIR_LOG_TABLES}"
-    f"{INPUT_TABLES}"
+    f"{INPUT_TABLES}{ARCHIVE_TABLES}"
 )
 
 TO_VERSION_2 = """
@@ -168,3 +169,4 @@ TO_VERSION_10 = AUDIT_TABLES
 TO_VERSION_11 = SUBJECT_TABLES
 TO_VERSION_12 = PAIR_LOG_TABLES
 TO_VERSION_13 = INPUT_TABLES
+TO_VERSION_14 = ARCHIVE_TABLES
