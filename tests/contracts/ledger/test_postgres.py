@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import date, timedelta
 
@@ -10,12 +10,14 @@ import psycopg
 import pytest
 from sluice_ledger.batch import RecordBatch, RequestSubject, digest_user, sha256_digest
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
+from sluice_ledger.postgres import partition
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
 from sluice_ledger.queries import LogStartQuery, PairingQuery, RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
+from sqlalchemy import event
 from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, truth
@@ -127,6 +129,80 @@ def test_expired_days_are_dropped_whole(ledger, database, calendar):
     assert postgres_size(database) == 2
     assert "prediction_20260301" not in partitions(database)
     assert "prediction_20260308" in partitions(database)
+
+
+@contextmanager
+def holding(database: str, statement: str) -> Iterator[None]:
+    """Keep the locks of a statement, as an export, a dump or ANALYZE does."""
+    with psycopg.connect(database.replace("+psycopg", "")) as connection:
+        connection.execute(statement.encode())
+        yield
+
+
+@pytest.mark.parametrize("table", ["prediction", "pair_log", "label_20260301"])
+def test_a_reader_postpones_expiry_and_stops_no_write(ledger, database, calendar, table):
+    ledger.append_predictions([answered("old", by) for by in (STABLE, CANDIDATE)])
+    with holding(database, f"TABLE {table}"):
+        calendar.turn(9)
+        assert ledger.append_predictions([answered("new")]) == 1
+        assert ledger.maintain_partitions(8) == ()
+        assert "prediction_20260313" in partitions(database)
+        with pytest.raises(StoreError, match="records of 2026-03-01 while another transaction"):
+            ledger.maintain_partitions(7)
+        assert (ledger.append_predictions([answered("old", STABLE)]), unlabelled(ledger)) == (0, 1)
+    assert (ledger.maintain_partitions(8), unlabelled(ledger)) == ((FIRST_DAY,), 0)
+
+
+def test_a_long_analyze_stops_neither_a_write_nor_a_new_replica(ledger, database, calendar):
+    with holding(database, "ANALYZE label; TABLE request_day"):
+        calendar.turn()
+        assert ledger.append_predictions([answered("r1")]) == 1
+        with PostgresLedger(database, today=calendar) as replica:
+            replica.maintain_partitions(30)
+    assert "prediction_20260305" not in partitions(database)
+    ledger.maintain_partitions(30)
+    assert "prediction_20260305" in partitions(database)
+
+
+def test_large_tables_expire_in_several_transactions(ledger, database, calendar, monkeypatch):
+    monkeypatch.setattr(partition, "ROWS_AT_ONCE", 2)
+    visits = [replace(answered(f"r{one}"), subject=f"user {one}") for one in range(6)]
+    ledger.append_predictions(visits[:5])
+    calendar.turn()
+    ledger.append_predictions(visits[5:])
+    ledger.maintain_partitions(0)
+    assert raw(database, "SELECT day FROM visit") == [(calendar.today,)]
+
+
+def test_a_late_label_is_looked_up_on_its_own_day_only(ledger, calendar):
+    days, rows = 6, 50
+    for day in range(days):
+        ledger.append_predictions([answered(f"r{day}-{one}") for one in range(rows)])
+        calendar.turn()
+    scans = []
+
+    def count_scans(connection):
+        query = "SELECT SUM(idx_scan) FROM pg_stat_xact_user_tables WHERE relname ~ '^prediction_'"
+        scans.append(connection.exec_driver_sql(query).scalar())
+
+    event.listen(ledger._engine, "commit", count_scans)
+    labels = [truth(f"r{day}-{one}") for day in range(days) for one in range(rows)]
+    assert ledger.take_labels(labels).unanswered == 0
+    assert len(labels) <= max(scans) < 2 * len(labels)
+
+
+def test_no_connection_to_a_read_only_server_is_kept(ledger, database):
+    """After a failover, the database's name can lead to the new standby for a while."""
+    with ledger._engine.begin() as pooled:
+        pooled.exec_driver_sql("SET default_transaction_read_only = on")
+    setting = f"ALTER DATABASE {database.rpartition('/')[2]} SET default_transaction_read_only"
+    with psycopg.connect(database.replace("+psycopg", ""), autocommit=True) as administrator:
+        administrator.execute(f"{setting} = on".encode())
+        for cause in ("read-only transaction", "session is read-only"):
+            with pytest.raises(StoreError, match=cause):
+                ledger.append_predictions([answered("r1")])
+        administrator.execute(f"{setting} = off".encode())
+    assert ledger.append_predictions([answered("r1")]) == 1
 
 
 def test_gate_counts_outlive_their_source_rows(ledger, calendar):

@@ -111,11 +111,11 @@ class KeyResolver:
         execute: Execute,
         dialect: KeyDialect,
         day: date,
-        find_stored: Callable[[Collection[str]], Collection[str]] = set,
+        load_predicted: Callable[[Collection[str]], Rows] = lambda _: (),
     ) -> None:
-        """Take `find_stored` to skip the request IDs that are known to have no prediction."""
+        """Take `load_predicted` to find the namespaces of requests outside `request_tables`."""
         self._execute, self._dialect, self._day = execute, dialect, day
-        self._find_stored = find_stored
+        self._load_predicted = load_predicted
         self._namespaces: set[str] | None = None
         self._predicted: dict[str, str] = {}
         """The namespace of each unqualified request ID that this transaction will store."""
@@ -224,14 +224,10 @@ class KeyResolver:
         return qualified | ({one for one, _ in holders} - own)
 
     def _load_holders(self, requests: Collection[str]) -> list[tuple[str, str]]:
-        stored = self._find_stored(requests)
-        return [
-            (request, namespace)
-            for table in self._dialect.request_tables
-            for request, namespace in self._dialect.run(
-                self._execute, _HOLDERS, stored if table == "prediction" else requests, table=table
-            )
-        ]
+        rows = list(self._load_predicted(requests))
+        for table in self._dialect.request_tables:
+            rows += self._dialect.run(self._execute, _HOLDERS, requests, table=table)
+        return [(request, namespace) for request, namespace in rows]
 
     def _load_claims(self, kind: str, ids: Iterable[str]) -> list[tuple[str, str, bool]]:
         named = {_digest(kind, one): one for one in ids}

@@ -40,8 +40,8 @@ _ACTIVITY = """
 INSERT INTO activity VALUES (:deployment, :revision, 'label', :last, NULL)
 ON CONFLICT (deployment, revision, kind) DO UPDATE SET last = excluded.last
 """
-_ARM = "deployment = :deployment AND revision = :revision"
-_PAIR = "deployment = :deployment AND first = :first AND second = :second"
+_ARM = "deployment = :deployment AND revision = :revision {on_days}"
+_PAIR = "deployment = :deployment AND first = :first AND second = :second {on_days}"
 _IN_COMMIT = (
     "{1} AND sequence = (SELECT MIN(sequence) FROM {0} WHERE {1} AND sequence >= :complete)"
 )
@@ -65,7 +65,9 @@ class CountWriter(ABC):
     """Writes counts in a transaction that holds the writer lock."""
 
     DIALECT: ClassVar[dict[str, str]]
-    """The SQL type of a list of errors as `array`, and any leading partition column as `day`."""
+    """The SQL type of a list of errors as `array`, any leading partition column as `day`, and
+    a condition on the values of `locate` as `on_days`.
+    """
 
     @abstractmethod
     def execute(self, statement: str, rows: Sequence[Values]) -> None:
@@ -82,6 +84,10 @@ class CountWriter(ABC):
     @abstractmethod
     def find_completion(self, key: RowKey, *revisions: str) -> int:
         """Return the last sequence number among a row's label and these revisions' predictions."""
+
+    @abstractmethod
+    def locate(self, request: str) -> Values:
+        """Return the values that limit a statement to the partitions with a request's records."""
 
     def write_counts(self, commit: CommitRows, now: LedgerPosition) -> None:
         """Write a commit's counts at the position after it. Its records must be written first."""
@@ -183,7 +189,8 @@ class CountWriter(ABC):
         for arm in commit.arm_changes:
             values = {"deployment": arm.deployment, "revision": arm.revision, "change": arm.change}
             complete = self.find_completion(arm.key, arm.revision)
-            self.execute(_CORRECT_ARM, [{**values, "complete": complete}])
+            values |= {"complete": complete, **self.locate(arm.key.request_id)}
+            self.execute(_CORRECT_ARM.format(**self.DIALECT), [values])
         for change in commit.pair_changes:
             self._correct_pair(_CORRECT_PAIR, change, change.change._asdict(), change.errors)
         for change, segment, total in commit.segments.corrections:
@@ -196,6 +203,7 @@ class CountWriter(ABC):
         pair, (first, second) = change.pair, self._pack_pairs(errors)
         complete = self.find_completion(change.key, pair.first, pair.second)
         more = {"errors_1": first, "errors_2": second, "complete": complete}
+        more |= self.locate(change.key.request_id)
         self.execute(statement.format(**self.DIALECT), [{**pair._asdict(), **values, **more}])
 
     def _pack_pairs(self, errors: Sequence[PairOfErrors]) -> tuple[object, object]:

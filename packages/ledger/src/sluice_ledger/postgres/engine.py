@@ -1,11 +1,12 @@
 """PostgreSQL connections and their per-transaction settings."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from sqlalchemy import Connection, Engine, create_engine, text
-from sqlalchemy.engine import make_url
-from sqlalchemy.exc import SQLAlchemyError
+from psycopg.errors import DeadlockDetected, QueryCanceled, ReadOnlySqlTransaction
+from sqlalchemy import Connection, Engine, create_engine, event, text
+from sqlalchemy.engine import ExceptionContext, make_url
+from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.snapshot import Rows
@@ -25,8 +26,12 @@ TRANSACTION_SETTINGS = ";".join(f"SET LOCAL {option}" for option in _OPTIONS)
 """Sent in each transaction, because PgBouncer rejects startup options and may run the next
 transaction on another connection.
 """
+_LOCK_MILLISECONDS = 300
+"""How long maintenance waits for its locks. Writers wait behind it."""
 _CONNECT = {
     "connect_timeout": 5,
+    # After a failover, a cached address can lead to a standby. Its connection must not be pooled.
+    "target_session_attrs": "read-write",
     "prepare_threshold": None,  # do not reuse a plan that was made for an empty partition
     # After a failover the old primary is silent, and Linux would wait 15 minutes for it. These
     # settings also abort a large write that a lock blocks for 5 seconds. Its sender retries it.
@@ -55,9 +60,34 @@ def build_engine(url: str) -> Engine:
         parsed = make_url(url)
         if parsed.drivername != "postgresql+psycopg":
             raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl")
-        return create_engine(parsed, connect_args=_CONNECT, pool_pre_ping=True, pool_timeout=20)
+        options = {name: value for name, value in _CONNECT.items() if name not in parsed.query}
+        engine = create_engine(parsed, connect_args=options, pool_pre_ping=True, pool_timeout=20)
     except (SQLAlchemyError, ValueError) as error:
         raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl") from error
+    event.listen(engine, "handle_error", _discard_read_only)
+    return engine
+
+
+def _discard_read_only(context: ExceptionContext) -> None:
+    """Replace all pooled connections if their server has stopped accepting writes."""
+    if isinstance(context.original_exception, ReadOnlySqlTransaction):
+        context.is_disconnect = True
+
+
+def try_lock(connection: Connection, tables: Iterable[str], mode: str) -> bool:
+    """Lock all of the tables, without their partitions, or none if that takes too long."""
+    names = ", ".join(f"ONLY {one}" for one in tables)
+    try:
+        with connection.begin_nested():
+            # `lock_timeout` would start again for each table.
+            connection.exec_driver_sql(f"SET LOCAL statement_timeout = {_LOCK_MILLISECONDS}")
+            connection.exec_driver_sql(f"LOCK TABLE {names} IN {mode} MODE")
+            connection.exec_driver_sql(TRANSACTION_SETTINGS)
+    except OperationalError as error:
+        if isinstance(error.orig, QueryCanceled | DeadlockDetected):
+            return False
+        raise
+    return True
 
 
 def run_statement(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:

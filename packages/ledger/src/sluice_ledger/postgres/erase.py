@@ -119,4 +119,5 @@ class PostgresSubjects(SubjectIndex):
 
     @override
     def _write_waiting(self, changes: CommitRows) -> None:
-        PostgresWriter(self._connection, self.day).write_waiting(changes)
+        index = RequestIndex(self._connection)
+        PostgresWriter(self._connection, self.day, index).write_waiting(changes)

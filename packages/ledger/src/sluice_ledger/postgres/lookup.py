@@ -1,7 +1,7 @@
 """Loads the stored data for the rows that incoming records refer to, using key lookups only."""
+# ruff: noqa: S608 - all statements are built from constants
 
-from collections.abc import Iterable, Sequence
-from datetime import date
+from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from typing import Any
 
@@ -16,34 +16,38 @@ from sluice_ledger.aggregate.commit_rows import (
 )
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser, parser_for
-from sluice_ledger.postgres.request_index import RequestIndex
+from sluice_ledger.postgres.request_index import LOCATED, RequestIndex
 from sluice_ledger.records import Target
+from sluice_ledger.snapshot import Rows
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
 
-_ANSWERS = """
-SELECT request_id, row_index, revision, deployment, prediction, mirrored, prediction.day,
-       CASE WHEN prediction.tick > 0 THEN prediction.tick
-            ELSE floor(LEAST(GREATEST(at / :seconds, 0), begun))::bigint END,
+_OF_REQUESTS = f"""{LOCATED} CROSS JOIN LATERAL (
+    SELECT * FROM {{0}} WHERE request_id = asked_request {{1}}
+    AND day = asked_day AND day = ANY(CAST(:days AS date[])) OFFSET 0
+) AS stored"""
+"""`:days` keeps other partitions out of the plan, and `OFFSET 0` fixes the order of the join."""
+_OF_ROWS = _OF_REQUESTS.format("{}", "AND row_index = asked_row")
+_ANSWERS = f"""
+SELECT request_id, row_index, revision, deployment, prediction, mirrored, day,
+       CASE WHEN tick > 0 THEN tick
+            ELSE floor(LEAST(GREATEST(at / {TICK_SECONDS}, 0), (SELECT begun FROM arrival)))::bigint
+       END,
        confidence, at, seen, sequence, segments
-FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
-JOIN prediction USING (request_id, row_index) CROSS JOIN arrival
-WHERE day = ANY(CAST(:days AS date[]))
+FROM {_OF_ROWS.format("prediction")}
 """
-_LABELS = """
-SELECT request_id, row_index, label
-FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
-JOIN label USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
+_LABELS = f"SELECT request_id, row_index, label FROM {_OF_ROWS.format('label')}"
+_HOLDERS = f"""
+SELECT DISTINCT request_id, namespace
+FROM {_OF_REQUESTS.format("prediction", "")} JOIN deployment_owner USING (deployment)
 """
 _REVIEWS = """
 SELECT request_id, row_index, reason, label
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN review USING (request_id, row_index)
 """
-_EVENTS_ABOUT = """
-SELECT event_id, request_id, row_index, name, value
-FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
-JOIN event USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
+_EVENTS_ABOUT = f"""
+SELECT event_id, request_id, row_index, name, value FROM {_OF_ROWS.format("event")}
 """
 _EVENTS = """
 SELECT event_id, request_id, row_index, name, value
@@ -82,17 +86,15 @@ def load_existing_rows(
     """Load all stored data that is needed to process these batches."""
     records = [one for batch in batches for one in batch.records]
     requests = {one.request_id for one in records}
-    stored, days = index.find_stored(requests), index.days
+    stored = index.find_stored(requests)
     keys = {RowKey(one.request_id, one.row) for one in records if one.request_id in stored}
     labelled = {RowKey(one.request_id, one.row) for batch in batches for one in batch.labels}
+    answers, labels, events = index.select_rows(keys, _ANSWERS, _LABELS, _EVENTS_ABOUT)
     found = ExistingRows(
-        answers=_load_answers(connection, keys, days),
-        labels={
-            RowKey(request, row): label
-            for request, row, label in _select_rows(connection, _LABELS, keys, days)
-        },
+        answers=_group_answers(answers),
+        labels={RowKey(request, row): label for request, row, label in labels},
     )
-    _load_events(connection, found, batches, _select_rows(connection, _EVENTS_ABOUT, keys, days))
+    _load_events(connection, found, batches, events)
     if labelled or found.labels:
         _load_reviews(connection, found, labelled | found.labels.keys())
         found.parsers = _load_label_parsers(connection, batches, found)
@@ -101,12 +103,15 @@ def load_existing_rows(
     return found
 
 
-def _load_answers(
-    connection: Connection, keys: Iterable[RowKey], days: Sequence[date]
-) -> dict[RowKey, dict[str, Answer]]:
-    """Load the predictions for these rows, by revision."""
+def load_holders(index: RequestIndex, requests: Collection[str]) -> Rows:
+    """Return the requests that have predictions, with the namespaces of those."""
+    return index.select_rows(((one, 0) for one in index.find_stored(requests)), _HOLDERS)[0]
+
+
+def _group_answers(rows: Rows) -> dict[RowKey, dict[str, Answer]]:
+    """Group predictions by row and revision."""
     found: dict[RowKey, dict[str, Answer]] = {}
-    for request_id, row, revision, *rest in _select_rows(connection, _ANSWERS, keys, days):
+    for request_id, row, revision, *rest in rows:
         found.setdefault(RowKey(request_id, row), {})[revision] = parse_answer(rest)
     return found
 
@@ -118,7 +123,8 @@ def parse_answer(columns: Sequence[Any]) -> Answer:
 
 def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]) -> None:
     """Load the rows that are in the review queue. Their labels outlive the retention period."""
-    for request, row, reason, label in _select_rows(connection, _REVIEWS, keys):
+    values = {"requests": [key.request_id for key in keys], "rows": [key.row for key in keys]}
+    for request, row, reason, label in connection.execute(text(_REVIEWS), values):
         key = RowKey(request, row)
         found.add_review(key, reason, label)
         if label is not None and key not in found.drawn:
@@ -173,14 +179,3 @@ def _load_words(
         values = {"deployments": list(deployments), "revisions": list(revisions)}
         for deployment, revision, word in connection.execute(text(_LATEST_WORDS), values):
             found.words[deployment, revision].add(word)
-
-
-def _select_rows(
-    connection: Connection, query: str, keys: Iterable[RowKey], days: Sequence[date] = ()
-) -> Iterable[Sequence[Any]]:
-    wanted = list(keys)
-    if not wanted:
-        return ()
-    requests, rows = [key.request_id for key in wanted], [key.row for key in wanted]
-    values = {"requests": requests, "rows": rows, "days": list(days), "seconds": TICK_SECONDS}
-    return connection.execute(text(query), values).all()

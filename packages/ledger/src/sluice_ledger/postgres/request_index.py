@@ -10,12 +10,15 @@ current one. The other has no day after `since`, and is emptied and reused when 
 """
 # ruff: noqa: S608 - all statements are built from constants
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from datetime import date
 from functools import cached_property
 
 from pydantic_core import to_json
 from sqlalchemy import Connection, text
+
+from sluice_ledger.postgres.engine import run_statement, try_lock
+from sluice_ledger.snapshot import Rows
 
 ASKED = "json_array_elements_text(CAST(:requests AS json)) AS asked (id)"
 """A table of request IDs. The driver sends JSON several times faster than an array."""
@@ -23,7 +26,15 @@ _HASH = "hashtextextended(id, 0)"
 FIND_DAYS = f"""
 SELECT DISTINCT hash, day FROM request_day WHERE hash = ANY(ARRAY(SELECT {_HASH} FROM {ASKED}))
 """
-_WITH_HASHES = f"SELECT id FROM {ASKED} WHERE {_HASH} = ANY(CAST(:hashes AS bigint[]))"
+_WITH_HASHES = f"SELECT id, {_HASH} FROM {ASKED} WHERE {_HASH} = ANY(CAST(:hashes AS bigint[]))"
+LOCATED = """(
+    SELECT request_id, CAST(row_index AS integer), CAST(day AS date) FROM ROWS FROM (
+        json_array_elements_text(CAST(:requests AS json)),
+        json_array_elements_text(CAST(:rows AS json)),
+        json_array_elements_text(CAST(:located AS json))
+    ) AS texts (request_id, row_index, day) OFFSET 0
+) AS asked (asked_request, asked_row, asked_day)"""
+"""A table of rows with their days. A join on the day reads only one partition for each."""
 _ADD = f"INSERT INTO request_day_{{0}} SELECT {_HASH}, :day, {{0}} FROM {ASKED} ORDER BY 1"
 _UNINDEXED = "SELECT unindexed FROM request_index"
 _FORGET_DAYS = """
@@ -31,10 +42,8 @@ UPDATE request_index
 SET unindexed = ARRAY(SELECT day FROM unnest(unindexed) AS day WHERE day >= :first_day)
 WHERE :first_day > ANY(unindexed)
 """
-_SWITCH = """
-UPDATE request_index SET generation = 1 - generation, since = :today WHERE since < :first_day
-RETURNING generation
-"""
+_UNUSED = "SELECT 1 - generation FROM request_index WHERE since < :first_day"
+_SWITCH = "UPDATE request_index SET generation = 1 - generation, since = :today"
 
 
 class RequestIndex:
@@ -43,7 +52,7 @@ class RequestIndex:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._asked: set[str] = set()
-        self._found: set[str] = set()
+        self._found: dict[str, list[date]] = {}
         self._days: set[date] = set()
 
     @property
@@ -57,14 +66,30 @@ class RequestIndex:
         if new := wanted - self._asked:
             self._look_up(to_json(new).decode())
             self._asked |= new
-        return wanted if self._unindexed else wanted & self._found
+        return wanted if self._unindexed else wanted & self._found.keys()
+
+    def list_days(self, request: str) -> set[date]:
+        """Return the days that may have records of a request that was looked up."""
+        return {*self._found.get(request, ()), *self._unindexed}
+
+    def select_rows(self, keys: Iterable[tuple[str, int]], *queries: str) -> list[Rows]:
+        """Run queries that join `LOCATED`, for rows whose requests were looked up."""
+        located = sorted((day, *key) for key in keys for day in self.list_days(key[0]))
+        if not located:
+            return [() for _ in queries]
+        days, requests, rows = (to_json(one).decode() for one in zip(*located, strict=True))
+        values = {"requests": requests, "rows": rows, "located": days, "days": self.days}
+        return [run_statement(self._connection, query, values) for query in queries]
 
     def _look_up(self, requests: str) -> None:
         if entries := self._connection.execute(text(FIND_DAYS), {"requests": requests}).all():
             self._days.update(day for _, day in entries)
-            hashes = ",".join(str(one) for one, _ in entries)
-            values = {"requests": requests, "hashes": f"{{{hashes}}}"}
-            self._found.update(self._connection.execute(text(_WITH_HASHES), values).scalars().all())
+            days: dict[int, list[date]] = {}
+            for hashed, day in entries:
+                days.setdefault(hashed, []).append(day)
+            values = {"requests": requests, "hashes": f"{{{','.join(map(str, days))}}}"}
+            found = run_statement(self._connection, _WITH_HASHES, values)
+            self._found.update((request, days[hashed]) for request, hashed in found)
 
     @cached_property
     def _unindexed(self) -> list[date]:
@@ -87,5 +112,7 @@ def expire_requests(connection: Connection, first_day: date, today: date) -> Non
     """Expire entries, after the days before `first_day` have been dropped."""
     values = {"first_day": first_day, "today": today}
     connection.execute(text(_FORGET_DAYS), values)
-    for generation in connection.execute(text(_SWITCH), values).scalars().all():
-        connection.execute(text(f"TRUNCATE request_day_{generation}"))
+    for generation in connection.execute(text(_UNUSED), values).scalars().all():
+        if try_lock(connection, [f"request_day_{generation}"], "ACCESS EXCLUSIVE"):
+            connection.execute(text(f"TRUNCATE request_day_{generation}"))
+            connection.execute(text(_SWITCH), values)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
+from itertools import takewhile
 from typing import Any, ClassVar
 
 import psycopg
@@ -19,7 +20,7 @@ from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
-from sluice_ledger.postgres import lookup
+from sluice_ledger.postgres import lookup, partition
 from sluice_ledger.postgres.backfill import (
     MONITORING_VERSION,
     backfill_aggregates,
@@ -29,7 +30,7 @@ from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine, ru
 from sluice_ledger.postgres.erase import PostgresSubjects
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
-from sluice_ledger.postgres.partition import drop_days, has_dropped_days, make_days
+from sluice_ledger.postgres.partition import has_dropped_days, make_days
 from sluice_ledger.postgres.request_index import RequestIndex, expire_requests
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.write import PostgresWriter
@@ -53,7 +54,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     _FRAGMENTS: ClassVar[Mapping[str, str]] = PostgresSubjects.DIALECT.fragments
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_array_elements_text(CAST(:keys AS json)) AS asked (value)",
-        request_tables=("prediction", "review", "input_request"),
+        request_tables=("review", "input_request"),
     )
 
     def __init__(
@@ -104,7 +105,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             existing.recorded = recorded = subjects.find_recorded(batches)
             aggregator = Aggregator(existing, present, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
-            writer = PostgresWriter(connection, present.day)
+            writer = PostgresWriter(connection, present.day, index)
             writer.write_commit(aggregator.rows, aggregator.position)
             subjects.inputs.write_labels(aggregator.rows, recorded)
             return self._report_expiry(results, partial(self._find_elapsed_period, connection))
@@ -121,17 +122,40 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def maintain_partitions(self, days: int) -> tuple[date, ...]:
         """Create upcoming partitions, drop those older than `days`, and return the dropped days.
 
+        Days that a long reader has open are left for a later call.
+
         Raises:
             StoreError: Maintenance did not finish. A retry may help.
         """
-        with self._write_transaction("maintain the daily partitions") as (connection, present):
+        verb = "maintain the daily partitions"
+        with self._write_transaction(verb) as (connection, present):
             make_days(connection, present.day)
             first_day = present.day - timedelta(days=days)
-            dropped = drop_days(connection, first_day)
-            expire_requests(connection, first_day, present.day)
+            expired = partition.list_expired_days(connection, first_day)
+        dropped = tuple(takewhile(self._drop_day, expired))
+        kept = min(expired[len(dropped) :], default=first_day)
+        with self._write_transaction(verb) as (connection, present):
+            partition.delete_counts(connection, kept)
+            expire_requests(connection, kept, present.day)
+        for table in partition.LARGE:
+            has_more = True
+            while has_more:
+                with self._transaction(verb) as connection:
+                    has_more = partition.delete_some_rows(connection, table, kept)
         self._expire_monitoring(first_day)
         self.expire_inputs()
+        if first_day - kept > timedelta(days=1):
+            raise StoreError(
+                f"{self._name}: cannot delete the expired records of {kept} while another"
+                " transaction reads the tables; writes continue",
+                hint="wait for the backup or export to finish, or find it in pg_stat_activity",
+                code="DatabaseFailed",
+            )
         return dropped
+
+    def _drop_day(self, day: date) -> bool:
+        with self._write_transaction("delete expired records") as (connection, _):
+            return partition.drop_day(connection, day)
 
     @override
     def close(self) -> None:
@@ -170,7 +194,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             # A clock that moves backwards must not reopen a day or a tick.
             today = max(found.day, self._today())
             if today > found.day:
-                make_days(connection, today)
+                make_days(connection, today, ahead=0)
                 connection.execute(text("UPDATE arrival SET write_day = :day"), {"day": today})
             tick = max(found.tick, to_tick(self._clock()))
             yield connection, found._replace(day=today, tick=tick)
@@ -191,11 +215,9 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def _build_resolver(
         self, connection: Connection, present: LedgerPosition, index: RequestIndex | None = None
     ) -> KeyResolver:
-        execute, find_stored = (
-            partial(run_statement, connection),
-            (index or RequestIndex(connection)).find_stored,
-        )
-        return KeyResolver(execute, self._KEY_DIALECT, present.day, find_stored)
+        load_holders = partial(lookup.load_holders, index or RequestIndex(connection))
+        execute = partial(run_statement, connection)
+        return KeyResolver(execute, self._KEY_DIALECT, present.day, load_holders)
 
     @override
     def _store_tick(self, tick: int) -> None:

@@ -15,7 +15,7 @@ from sluice_ledger.aggregate.commit_rows import CommitRows, LedgerPosition, RowK
 from sluice_ledger.aggregate.write import CountWriter
 from sluice_ledger.postgres.classes import count_classes
 from sluice_ledger.postgres.partition import name_partition
-from sluice_ledger.postgres.request_index import add_requests
+from sluice_ledger.postgres.request_index import RequestIndex, add_requests
 from sluice_ledger.snapshot import Rows, Values
 from sluice_ledger.tags import format_tags
 
@@ -36,7 +36,8 @@ _CONFLICT = """
 INSERT INTO conflict VALUES (:day, :kind, :request_id, :row, :witness, :kept, :refused, :at)
 ON CONFLICT DO NOTHING
 """
-_OF_ROW = "WHERE request_id = :request_id AND row_index = :row"
+_ON_DAYS = "AND day = ANY(CAST(:days AS date[]))"
+_OF_ROW = f"WHERE request_id = :request_id AND row_index = :row {_ON_DAYS}"
 _DELETE_LABEL = f"DELETE FROM label {_OF_ROW}"  # noqa: S608 - built from constants, like the next
 _CORRECTIONS = (
     f"UPDATE label SET label = :label, at = :at, labelled_by = :by {_OF_ROW}",  # noqa: S608
@@ -54,10 +55,15 @@ SELECT GREATEST(
 class PostgresWriter(CountWriter):
     """Writes on a connection whose transaction holds the writer lock."""
 
-    DIALECT: ClassVar[dict[str, str]] = {"array": "double precision[]", "day": "day,"}
+    DIALECT: ClassVar[dict[str, str]] = {
+        "array": "double precision[]",
+        "day": "day,",
+        "on_days": _ON_DAYS,
+    }
 
     connection: Connection
     day: date
+    index: RequestIndex
 
     def write_commit(self, commit: CommitRows, now: LedgerPosition) -> None:
         """Write everything in one commit except its subjects, and move to the position `now`."""
@@ -92,8 +98,12 @@ class PostgresWriter(CountWriter):
         return errors
 
     @override
+    def locate(self, request: str) -> Values:
+        return {"days": list({self.day, *self.index.list_days(request)})}
+
+    @override
     def find_completion(self, key: RowKey, *revisions: str) -> int:
-        values = {**key._asdict(), "revisions": list(revisions)}
+        values = {**key._asdict(), **self.locate(key.request_id), "revisions": list(revisions)}
         return int(self.connection.execute(text(_COMPLETION), values).scalar_one())
 
     @contextmanager
@@ -138,7 +148,8 @@ class PostgresWriter(CountWriter):
             self.execute(_VISITS, [values])
 
     def _write_labels(self, commit: CommitRows) -> None:
-        self.execute(_DELETE_LABEL, [key._asdict() for key in commit.impossible])
+        keys = [{**key._asdict(), **self.locate(key.request_id)} for key in commit.impossible]
+        self.execute(_DELETE_LABEL, keys)
         self.insert("label", commit.list_label_rows())
 
     def _write_completions(self, commit: CommitRows) -> None:
@@ -150,8 +161,9 @@ class PostgresWriter(CountWriter):
             for number, key, by, one, label in commit.completions
         ]
         self.insert("labelled_answer", rows)
+        labels = [{**asdict(one), **self.locate(one.request_id)} for one in commit.corrections]
         for statement in _CORRECTIONS:
-            self.execute(statement, [asdict(one) for one in commit.corrections])
+            self.execute(statement, labels)
 
 
 def _format_columns(rows: Iterable[tuple[bytes, str]]) -> list[str]:

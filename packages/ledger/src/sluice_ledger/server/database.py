@@ -13,6 +13,7 @@ from sluice_ledger.server.metrics import Metrics
 RETRY_SECONDS = 1.0
 MAINTENANCE_SECONDS = 600.0
 RETRY_MAINTENANCE_SECONDS = 2.0
+MAX_RETRY_MAINTENANCE_SECONDS = 60.0
 logger = logging.getLogger(__name__)
 
 
@@ -76,9 +77,12 @@ class PartitionMaintenance:
         self._thread.join()
 
     def _run(self) -> None:
-        wait = 0.0
+        wait, retry = 0.0, RETRY_MAINTENANCE_SECONDS
         while not self._closing.wait(wait):
-            wait = MAINTENANCE_SECONDS if self._maintain() else RETRY_MAINTENANCE_SECONDS
+            if self._maintain():
+                wait, retry = MAINTENANCE_SECONDS, RETRY_MAINTENANCE_SECONDS
+            else:
+                wait, retry = retry, min(2 * retry, MAX_RETRY_MAINTENANCE_SECONDS)
 
     def _maintain(self) -> bool:
         try:

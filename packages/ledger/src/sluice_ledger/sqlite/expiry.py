@@ -10,7 +10,7 @@ from sluice_ledger.ticks import TICK_SECONDS, to_tick
 
 RETENTION_FILE: Final = "retention-days"
 """The file next to the ledger in which local mode stores the retention period."""
-AT_ONCE: Final = 10_000
+AT_ONCE: Final = 2_500
 """The most records of each table per transaction, because a transaction blocks other writers."""
 _FIRST_KEPT: Final = """
 SELECT COALESCE((SELECT MIN(earliest) FROM moment WHERE tick >= ?), last + 1) FROM position

@@ -35,7 +35,7 @@ _MOMENT = "INSERT INTO moment VALUES (?, ?) ON CONFLICT DO NOTHING"
 class SqliteWriter(CountWriter):
     """Writes on a connection in an IMMEDIATE transaction."""
 
-    DIALECT: ClassVar[dict[str, str]] = {"array": "BLOB", "day": ""}
+    DIALECT: ClassVar[dict[str, str]] = {"array": "BLOB", "day": "", "on_days": ""}
 
     connection: sqlite3.Connection
 
@@ -72,6 +72,10 @@ class SqliteWriter(CountWriter):
     @override
     def pack(self, errors: list[float]) -> object:
         return struct.pack(f"<{len(errors)}d", *errors)
+
+    @override
+    def locate(self, request: str) -> Values:
+        return {}
 
     @override
     def find_completion(self, key: RowKey, *revisions: str) -> int:
