@@ -107,6 +107,7 @@ env:
   - {name: MLSERVER_MODELS_DIR, value: /mnt/agent/models}
   - {name: MLSERVER_LOAD_MODELS_AT_STARTUP, value: "false"}
   - {name: SLUICE_SPOOL, value: /var/lib/sluice/spool}
+  - {name: SLUICE_SPOOL_SIZE, value: "{{ float64 .Values.server.spoolSize | int64 | default .Values.server.spoolSize }}B"}
   - {name: SLUICE_LEDGER_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
   {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}

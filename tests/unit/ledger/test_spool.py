@@ -205,3 +205,15 @@ def test_a_file_is_adopted_only_after_its_writer_is_gone(tmp_path):
     assert other.segments() == ()
     spool.seal()
     assert eventually(other.segments)
+
+
+def test_writers_share_a_size_limit_and_resume_after_a_delivery(tmp_path):
+    first, second = (Spool(tmp_path, 1, max_bytes=70_000) for _ in range(2))
+    rows = [answered(f"r{one}") for one in range(200)]
+    first.write(rows)
+    second.write(rows)
+    with pytest.raises(SpoolError, match="at its limit of 70,000 bytes"):
+        first.write(rows)
+    assert [len(first.read(one).predictions) for one in first.segments()] == [200, 200]
+    second.remove(second.segments()[0])
+    assert first.write(rows) == 200

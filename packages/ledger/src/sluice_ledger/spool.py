@@ -9,6 +9,7 @@ released when the writer dies, so an unlocked file was left by a crash and is pu
 not rely on clocks or process IDs.
 """
 
+import errno
 import fcntl
 import json
 import os
@@ -210,7 +211,11 @@ class BlockContent:
 class Spool:
     """A folder of segments that is safe to use from several threads and processes."""
 
-    def __init__(self, folder: Path, segment_bytes: int = SEGMENT_BYTES) -> None:
+    def __init__(
+        self, folder: Path, segment_bytes: int = SEGMENT_BYTES, *, max_bytes: int = 0
+    ) -> None:
+        """With `max_bytes`, act as a full disk at that size, plus one segment for each writer."""
+        self._max_bytes = max_bytes
         self._folder = folder
         self._segment_bytes = segment_bytes
         self._open: Segment | None = None
@@ -333,6 +338,8 @@ class Spool:
     def _append(self, lines: bytes, kind: str) -> None:
         if self._open is not None and kind not in self._open.path.suffixes:
             self._seal()
+        if self._open is None or len(lines) > self._segment_bytes:
+            self._check_room(len(lines))
         if self._open is None:
             self._folder.mkdir(parents=True, exist_ok=True)
             self._open = create_segment(self._folder, kind=kind)
@@ -345,6 +352,10 @@ class Spool:
         if self._open.size_bytes >= self._segment_bytes:
             self._seal()
 
+    def _check_room(self, size: int) -> None:
+        if self._max_bytes and _measure_folder(self._folder) + size > self._max_bytes:
+            raise OSError(errno.EDQUOT, f"the spool is at its limit of {self._max_bytes:,} bytes")
+
     def _seal(self) -> None:
         ended, self._open = self._open, None
         if ended is not None:
@@ -354,7 +365,9 @@ class Spool:
         return SpoolError(
             f"{self._folder}: cannot {verb}: {error.strerror or error}"
             f" ({_free_bytes(self._folder)} bytes free); existing records are intact",
-            hint="free up disk space or use another spool directory",
+            hint="restore the ledger, or raise SLUICE_SPOOL_SIZE"
+            if error.errno == errno.EDQUOT
+            else "free up disk space or use another spool directory",
             code="SpoolFailed",
         )
 
@@ -385,6 +398,16 @@ def _parse_lines(text: bytes, parse: Callable[[bytes], Line]) -> tuple[tuple[Lin
         except ValueError:
             damaged += 1
     return tuple(parsed), int(bool(tail)), damaged
+
+
+def _measure_folder(folder: Path) -> int:
+    """Return the allocated bytes, which the kubelet compares with the limit of a volume."""
+    total = 0
+    with suppress(FileNotFoundError), os.scandir(folder) as entries:
+        for entry in entries:
+            with suppress(FileNotFoundError):  # delivered meanwhile
+                total += max(entry.stat().st_blocks * 512, entry.stat().st_size)
+    return total
 
 
 def _free_bytes(folder: Path) -> int | str:

@@ -239,7 +239,9 @@ class PredictionRecorder:
     def __init__(self, settings: RuntimeSettings, target: Target) -> None:
         self._metrics = LedgerMetrics(settings.deployment, settings.revision)
         labels = RevisionLabels(deployment=settings.deployment, revision=settings.revision)
-        self._spool = spool = Spool(Path(settings.spool))
+        # The kubelet evicts a Pod whose volume exceeds its size, which deletes the whole spool.
+        max_bytes = settings.spool_size * 9 // 10
+        self._spool = spool = Spool(Path(settings.spool), max_bytes=max_bytes)
         self._target = target
         self._linger_seconds = settings.linger_seconds
         self._url = settings.ledger

@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Self
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
+from pydantic import BaseModel, ByteSize, ConfigDict, Field, ValidationError, model_validator
 
 from sluice_serving.errors import SettingsError
 
@@ -31,6 +31,7 @@ _VARIABLES = {
     "SLUICE_REVISION": "revision",
     "SLUICE_LEDGER": "ledger",
     "SLUICE_SPOOL": "spool",
+    "SLUICE_SPOOL_SIZE": "spool_size",
     "SLUICE_LINGER_SECONDS": "linger_seconds",
     "SLUICE_COMPILED": "compiled",
     "SLUICE_TIMEOUT_SECONDS": "timeout_seconds",
@@ -109,6 +110,8 @@ class RuntimeSettings(BaseModel):
     """The ledger URL. If empty, predictions are not recorded."""
     spool: str = ""
     """The directory that buffers predictions for the ledger. Required if `ledger` is set."""
+    spool_size: ByteSize = ByteSize(0)
+    """The size of the spool's volume, such as `1GiB`. With 0, only the disk limits the spool."""
     linger_seconds: float = Field(default=0.0, ge=0, le=86_400)
     """How long an exiting process waits for the ledger to accept the spooled predictions."""
     mirrored: bool = False
