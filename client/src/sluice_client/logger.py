@@ -28,6 +28,7 @@ from sluice_client.retries import (
     raise_for_status,
     read_document,
 )
+from sluice_client.termination import call_on_termination
 
 MAX_BYTES: Final = 32 << 20
 RECORD_OVERHEAD_BYTES: Final = 160
@@ -216,6 +217,7 @@ class PredictionLogger:
         if not self._has_finalizer and (module := sys.modules.get("multiprocessing.util")):
             module.Finalize(None, _close_all, exitpriority=0)  # its workers skip `atexit`
             self._has_finalizer = True
+        call_on_termination(_close_all)
 
     def _run(self) -> None:
         """Send until a whole interval passes without logs. Versions take turns."""

@@ -94,3 +94,34 @@ asyncio.run(handle())
 def test_each_process_sends_its_own_logs_once_at_exit():
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
     assert sorted(output.split()) == ["fork", "parent", "task", "worker"]
+
+
+POOL = """
+import signal, time
+def work(key):
+    log(key)
+    logged.release()
+    for _ in range(600):
+        time.sleep(0.1)
+def work_with_handler():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+    work("handled")
+context = multiprocessing.get_context("fork")
+logged = context.Semaphore(0)
+with context.Pool(1) as pool:
+    pool.apply_async(work, ["pool"])
+    logged.acquire()
+for target, code in ((work_with_handler, 7), (lambda: work("terminated"), -signal.SIGTERM)):
+    (worker := context.Process(target=target)).start()
+    logged.acquire()
+    worker.terminate()
+    worker.join()
+    assert worker.exitcode in (code, 128 - code)
+assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+"""
+
+
+def test_a_terminated_worker_sends_its_logs_and_keeps_its_own_handler():
+    program = PROGRAM.partition('log("parent")')[0] + POOL
+    output = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=100)
+    assert output.split() == ["pool", "handled", "terminated"]

@@ -1,0 +1,55 @@
+"""Lets a `multiprocessing` worker finish some work when its pool terminates it.
+
+The work runs in a thread that the interpreter's wakeup pipe alerts. A handler alone would not
+run if the signal arrived just before a blocking call, and the pool would wait forever.
+"""
+
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+_PAUSE_SECONDS = 1.0
+
+
+def call_on_termination(finish: Callable[[], None]) -> None:
+    """Call `finish` before SIGTERM ends a worker, unless the application handles signals itself."""
+    module = sys.modules.get("multiprocessing")
+    if not (
+        os.name == "posix"
+        and module
+        and module.parent_process()
+        and threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    ):
+        return
+    reader, writer = os.pipe()
+    os.set_blocking(writer, False)
+    if (other := signal.set_wakeup_fd(writer)) != -1:
+        signal.set_wakeup_fd(other)
+
+    def pause(*_: object) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        os.write(writer, bytes([signal.SIGTERM]))  # an event loop may have taken the wakeup pipe
+        time.sleep(_PAUSE_SECONDS)  # not forever, as this thread may hold a lock that is needed
+
+    def watch() -> None:
+        while received := os.read(reader, 64):
+            is_ours = signal.getsignal(signal.SIGTERM) in {pause, signal.SIG_DFL}
+            if signal.SIGTERM in received and is_ours:
+                with suppress(Exception):
+                    finish()
+                os.kill(os.getpid(), signal.SIGTERM)
+                os._exit(128 + signal.SIGTERM)  # reached only if `pause` has not run
+
+    def restore() -> None:
+        if signal.getsignal(signal.SIGTERM) is pause:
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+    threading.Thread(target=watch, name="sluice-exit", daemon=True).start()
+    signal.signal(signal.SIGTERM, pause)
+    os.register_at_fork(after_in_child=restore)
