@@ -18,14 +18,17 @@ _PAUSE_SECONDS = 1.0
 def call_on_termination(finish: Callable[[], None]) -> None:
     """Call `finish` before SIGTERM ends a worker, unless the application handles signals itself."""
     module = sys.modules.get("multiprocessing")
-    if not (
+    if (
         os.name == "posix"
         and module
         and module.parent_process()
         and threading.current_thread() is threading.main_thread()
         and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
     ):
-        return
+        _install(finish)
+
+
+def _install(finish: Callable[[], None]) -> None:
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
     if (other := signal.set_wakeup_fd(writer)) != -1:
