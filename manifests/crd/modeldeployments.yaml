@@ -1749,7 +1749,7 @@ spec:
                     maxLength: 12
                     pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
                   maxSize:
-                    description: Limit for the deployment's stored inputs. The oldest are deleted first.
+                    description: Limit for the deployment's stored inputs. Older rows are thinned.
                     type: string
                     default: 1Gi
                     maxLength: 20

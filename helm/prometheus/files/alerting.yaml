@@ -69,6 +69,14 @@ groups:
           summary: The stream of {{ $labels.namespace }}/{{ $labels.deployment }} is behind, or is not being consumed
           description: Results, labels or events are delayed. See the ModelDeployment's StreamLagging condition for the cause.
           runbook_url: docs/operations/runbook.md#sluicestreamlagging
+      - alert: SluiceLabelsLate
+        expr: max by (namespace, deployment) (last_over_time(sluice_deployment_labels_late[3m])) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Labels for {{ $labels.namespace }}/{{ $labels.deployment }} arrive after their predictions have expired, or are not imported
+          description: Gates and the monitor miss these labels. See the ModelDeployment's LabelsOnTime condition for the cause.
+          runbook_url: docs/operations/runbook.md#sluicelabelslate
       - alert: SluiceClearanceWaiting
         # A freeze is planned, so it sends no alert.
         expr: |-

@@ -1,5 +1,6 @@
 """Recorded inputs: their labels, limits, namespaces and erasure."""
 
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -72,16 +73,36 @@ def test_rows_are_found_by_key_in_their_own_deployment(ledger):
     assert ledger.read_recording("churn").withheld == ("email",)
 
 
-def test_size_limit_deletes_the_oldest_rows_with_their_labels(ledger):
-    record(ledger, "ab")
-    ledger.append_labels([truth("a")])
-    small = replace(POLICY, max_bytes=2 * ledger.read_recording("churn").bytes)
-    record(ledger, "cd", policy=small, at=2.0)
-    record(ledger, "ef", policy=small)
-    status = ledger.read_recording("churn")
-    assert ([one[0] for one in read(ledger)], status.evicted, status.oldest) == ([*"cdef"], 2, 2.0)
+def record_days(world, ledger, days, rows):
+    """Record under a limit of about 600 rows, and label the first half of each day's rows."""
+    policy = replace(POLICY, max_bytes=14_000, retention_seconds=20 * 86_400)
+    for day in days:
+        world.clock.turn(86_400)
+        requests = [(str(day), float(day), list(range(rows)))]
+        record(ledger, range(rows), requests=requests, policy=policy)
+        ledger.append_labels([truth(str(day), row=row) for row in range(rows // 2)])
+        assert ledger.read_recording("churn").bytes <= policy.max_bytes
+    return ledger.read_recording("churn")
+
+
+def test_size_limit_keeps_the_newest_rows_and_a_sample_of_every_day(world, ledger):
+    status = record_days(world, ledger, range(12), 128)
+    rows = read(ledger)
+    counts = Counter(int(one[0]) for one in rows)
+    assert (counts[11], status.oldest, status.evicted) == (128, 0.0, 12 * 128 - len(rows))
+    assert min(counts[day] for day in range(12)) == pytest.approx(128 * status.thinned_rate, abs=2)
+    assert max(day for day in counts if counts[day] < 128) == status.thinned_until
+    assert all((town, bool(label)) == (f"Łódź {n}", n < 64) for _, n, town, label in rows)
+    assert status.labelled == pytest.approx(len(rows) / 2, rel=0.1)
     ledger.set_recording("churn", replace(POLICY, max_bytes=0))
     assert read(ledger) == []
+
+
+def test_the_sample_grows_again_after_a_limit_that_was_too_low(world, ledger):
+    record(ledger, range(200), requests=[("peak", 0.0, list(range(200)))])
+    ledger.set_recording("churn", replace(POLICY, max_bytes=400))
+    lowest = ledger.read_recording("churn").thinned_rate
+    assert record_days(world, ledger, range(8), 128).thinned_rate > lowest
 
 
 def test_stopped_recording_keeps_its_rows_until_they_expire(world, ledger):

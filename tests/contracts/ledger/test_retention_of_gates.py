@@ -13,6 +13,7 @@ from sluice_core.tally import TallyQuery
 from sluice_core.types import GateQuery
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.retention import Retention
+from sluice_operator.controller.label_sync import LabelSync
 from sluice_operator.evidence.ledger import LedgerEvidence
 from support.eventually import eventually
 from support.ledger.pair_log import CANDIDATE, STABLE, list_changes, paired, read_log
@@ -54,6 +55,11 @@ class Site:
     def judge(self, gate=GATE):
         with closing(LedgerEvidence(lambda: self.address.ledger("operator"))) as source:
             return source.windows("churn", (gate,))[0]
+
+    def sync(self, maturity=None, namespace="shop"):
+        with closing(self.address.ledger("operator").in_namespace(namespace)) as ledger:
+            found = LabelSync(self.clock).sync(ledger, (namespace, "churn"), maturity)
+        return [one.reason for one in found]
 
     def wait(self, days):
         self.clock.turn(days * DAY.total_seconds())
@@ -103,7 +109,30 @@ def test_governance_sees_only_the_guaranteed_period(start):
 def test_a_period_that_is_set_wins_and_the_gate_reports_it(start):
     site = start(retention_days=30)
     assert "period to 90 days" in site.judge().error
-    assert site.days == 30
+    assert (site.sync(60 * DAY), site.days) == (["MaturityAboveRetention"], 30)
+
+
+def test_the_maturity_of_a_first_model_extends_the_period_without_a_rollout(start):
+    site = start()
+    site.ledger.append_predictions(paired("slow"))
+    assert site.sync(60 * DAY) == []
+    site.wait(87)
+    assert site.ledger.take_labels([truth("slow")]).unanswered == 0
+
+
+def test_late_labels_cause_a_condition_in_their_namespace_but_early_ones_do_not(start):
+    site = start()
+    shop = site.ledger.in_namespace("shop")
+    shop.append_predictions([one for n in range(30) for one in paired(f"old{n}")])
+    site.wait(32)
+    site.ledger.append_labels([truth(f"new{n}") for n in range(30)])
+    shop.append_predictions([one for n in range(30) for one in paired(f"new{n}")])
+    shop.append_labels([truth("old0")])
+    assert site.sync() == []
+    shop.append_labels([truth(f"old{n}") for n in range(30)])
+    assert (site.sync(), site.sync(namespace="bank")) == (["LabelsTooLate"], [])
+    site.wait(3)
+    assert site.sync() == []
 
 
 def test_a_label_for_an_expired_prediction_is_reported_also_to_the_administrator(start, caplog):

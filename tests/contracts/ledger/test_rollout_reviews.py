@@ -90,4 +90,7 @@ def test_the_part_of_a_batch_that_exceeds_the_size_limit_is_drawn_without_inputs
         record_inputs(
             ledger, "churn", {"a": ids}, ids=ids, policy=replace(POLICY, max_bytes=10_000)
         )
-    assert sorted(one.inputs == "{}" for one in draw(ledger, 50)) == [False] * 25 + [True] * 25
+    drawn, (kept,) = draw(ledger, 50), ledger.read_inputs("churn", 0).blocks
+    assert sorted(list_numbers(drawn)) == list(range(2, 200, 4))
+    found = {(one.request_id in kept.request_ids, one.inputs != "{}") for one in drawn}
+    assert found == {(True, True), (False, False)}

@@ -111,6 +111,15 @@ CASES = {
         minutes=5,
         labels=DEPLOYMENT,
     ),
+    "SluiceLabelsLate": Case(
+        series=(
+            of_leader(
+                f'sluice_deployment_labels_late{{{OF_DEPLOYMENT},reason="LabelsTooLate"}}', None, 1
+            ),
+        ),
+        minutes=15,
+        labels=DEPLOYMENT,
+    ),
     "SluiceStreamLagging": Case(
         series=tuple(
             of_leader(

@@ -16,6 +16,7 @@ from sluice_core.types import Revision
 from typing_extensions import override
 
 from sluice_operator.backend.autoscaling_metrics import collect_autoscaling
+from sluice_operator.controller.label_sync import LABELS_ON_TIME
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.settings import Settings, settings_shown
 from sluice_operator.controller.state import DeploymentState
@@ -85,6 +86,7 @@ class Deployments(Collector):
         yield from (phase, wanted, observed, ended, gates, revisions)
         yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from _collect_governance(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
+        yield _collect_labels(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from collect_autoscaling(
             (key, state.governed.enforce(state.wanted.spec), state.status)
             for key, state in sorted(self.known().items())
@@ -110,6 +112,19 @@ def _collect_streams(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[
         for worker in state.external.stream.workers if state.external.stream else ():
             seconds.add_metric((*key, worker.name), worker.lag_seconds)
     yield from (lagging, seconds)
+
+
+def _collect_labels(states: Iterable[tuple[Key, DeploymentState]]) -> Metric:
+    late = GaugeMetricFamily(
+        "sluice_deployment_labels_late",
+        "1 while the condition LabelsOnTime is False. Absent otherwise.",
+        labels=(*_WHO, "reason"),
+    )
+    for key, state in states:
+        for one in state.external.conditions:
+            if one.type == LABELS_ON_TIME:
+                late.add_metric((*key, one.reason), 1)
+    return late
 
 
 def _collect_governance(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[Metric]:

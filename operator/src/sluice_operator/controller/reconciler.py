@@ -36,6 +36,7 @@ from sluice_operator.controller.clearance_status import restore_governance
 from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
 from sluice_operator.controller.intervals import PollIntervals
+from sluice_operator.controller.label_sync import find_maturity
 from sluice_operator.controller.monitor_states import MonitorStates
 from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.controller.notifier import Notifier
@@ -276,7 +277,8 @@ class Reconciler:
         conditions = resolved.conditions + moving + guarded + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
-        reports += deps.recording.observe(key, spec.recording) + describe_limits(spec.model.server)
+        reports += deps.recording.observe(key, spec.recording, find_maturity(spec))
+        reports += describe_limits(spec.model.server)
         state.external = ExternalStatus(
             conditions=conditions + reports,
             governance=governed.status,

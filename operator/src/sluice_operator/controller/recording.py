@@ -1,25 +1,27 @@
-"""Copies `spec.recording` to the ledger, and reports what it has stored. A pass never waits."""
+"""Copies `spec.recording` and the label maturity to the ledger, and reports. A pass never waits."""
 
 import logging
 import threading
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from sluice_core.api.recording import INPUTS_RECORDED, Recording
 from sluice_core.message import Message
 from sluice_core.text import format_count, format_message
 from sluice_ledger.interface import Ledger
 from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
+from sluice_ledger.retention import compute_needed_days
 
 from sluice_operator.backend.objects import parse_quantity
 from sluice_operator.controller.audit.sender import OpenLedger
+from sluice_operator.controller.label_sync import LABELS_ON_TIME, LabelSync
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.rollout.conditions import Condition
 
 REFRESH_SECONDS, LOCAL_REFRESH_SECONDS = 60.0, 3.0
-IDLE_SECONDS = 600.0
-"""The interval for a deployment without recording, in case a restore has brought back a policy."""
+_IDLE_FACTOR = 10
+"""How much longer the interval is for a deployment that has nothing to report."""
 _MAX_BYTES = 2**62
 
 _log = logging.getLogger(__name__)
@@ -35,20 +37,23 @@ class RecordingSync:
         seconds: float = REFRESH_SECONDS,
     ) -> None:
         self._open_ledger, self._notify, self._seconds = open_ledger, notify, seconds
-        self._wanted: dict[Key, Recording | None] = {}
+        self._wanted: dict[Key, tuple[Recording | None, timedelta | None]] = {}
+        self._labels = LabelSync()
         self._deleted: set[Key] = set()
         self._conditions: dict[Key, tuple[Condition, ...]] = {}
         self._ledgers: dict[str, Ledger] = {}
         self._queue, self._lock = WorkQueue(), threading.Lock()
 
-    def observe(self, key: Key, wanted: Recording | None) -> tuple[Condition, ...]:
-        """Note a deployment's setting, and return its last known condition."""
+    def observe(
+        self, key: Key, wanted: Recording | None, maturity: timedelta | None = None
+    ) -> tuple[Condition, ...]:
+        """Note a deployment's settings, and return its last known conditions."""
         if self._open_ledger is None:
             return _report("NoLedger", "the operator has no ledger to record in") if wanted else ()
         with self._lock:
             self._deleted.discard(key)
-            if key not in self._wanted or self._wanted[key] != wanted:
-                self._wanted[key] = wanted
+            if self._wanted.get(key) != (wanted, maturity):
+                self._wanted[key] = wanted, maturity
                 self._queue.add(key)
             return self._conditions.get(key, ())
 
@@ -56,7 +61,7 @@ class RecordingSync:
         """Stop the recording of a deleted deployment."""
         with self._lock:
             if key in self._wanted:
-                self._wanted[key] = None
+                self._wanted[key] = None, None
                 self._deleted.add(key)
                 self._queue.add(key)
 
@@ -85,22 +90,29 @@ class RecordingSync:
         with self._lock:
             if key not in self._wanted:
                 return
-            wanted, before = self._wanted[key], self._conditions.get(key, ())
+            (wanted, maturity), before = self._wanted[key], self._conditions.get(key, ())
+        labels = tuple(one for one in before if one.type == LABELS_ON_TIME)
         try:
-            conditions, has_failed = describe_recording(self._apply(key, wanted)), False
+            conditions, has_failed = describe_recording(self._apply(key, wanted), maturity), False
         except Exception as error:  # noqa: BLE001 - the thread must keep running
             _log.debug("%s: cannot apply spec.recording", key, exc_info=True)
             if ledger := self._ledgers.pop(key[0], None):
                 ledger.close()
             problem = _report("LedgerUnavailable", f"cannot apply spec.recording: {error}")
-            conditions, has_failed = problem if wanted or before else (), True
+            conditions, has_failed = problem if wanted or before != labels else (), True
+        else:
+            try:
+                labels = self._labels.sync(self._ledgers[key[0]], key, maturity)
+            except Exception:  # noqa: BLE001 - an older service still records inputs
+                _log.debug("%s: cannot check the labels", key, exc_info=True)
+        conditions += labels
         with self._lock:
             self._conditions[key] = conditions
             if key in self._deleted and not (wanted or has_failed):
                 self._deleted.remove(key)
                 del self._wanted[key], self._conditions[key]
                 return
-        self._queue.add(key, self._seconds if conditions or has_failed else IDLE_SECONDS)
+        self._queue.add(key, self._seconds * (1 if conditions or has_failed else _IDLE_FACTOR))
         if conditions != before:
             self._notify(key)
 
@@ -117,11 +129,13 @@ class RecordingSync:
         return ledger.read_recording(name)
 
 
-def describe_recording(status: RecordingStatus) -> tuple[Condition, ...]:
+def describe_recording(
+    status: RecordingStatus, maturity: timedelta | None = None
+) -> tuple[Condition, ...]:
     """Return the condition, unless recording is off and no rows remain."""
     stored, labels = "no rows are stored", 0 if status.withheld else status.labelled
     if status.oldest is not None:
-        since = f"{datetime.fromtimestamp(status.oldest, UTC):%Y-%m-%d %H:%M} UTC"
+        since = _format_time(status.oldest)
         stored = f"{format_count(status.rows, 'row')} since {since}, {status.labelled:,} labelled"
     if (policy := status.policy) is None:
         return (
@@ -133,13 +147,33 @@ def describe_recording(status: RecordingStatus) -> tuple[Condition, ...]:
     if policy.sample_rate < 1:
         parts.append(f"{policy.sample_rate * 100:g}% of the rows are sampled")
     if status.evicted:
-        parts.append(f"maxSize has deleted {format_count(status.evicted, 'row')} early")
+        parts.append(_describe_eviction(status))
     if status.dropped:
         cause = status.problem and f", most recently because {status.problem}"
         parts.append(f"{format_count(status.dropped, 'row')} dropped{cause}")
     if status.withheld:
         parts.append(f"personal columns are withheld: {', '.join(status.withheld)}")
-    return _report("RowsDropped" if status.problem else "Recording", "; ".join(parts), labels)
+    reason = "RowsDropped" if status.problem else "Recording"
+    if maturity and policy.retention_seconds <= maturity.total_seconds():
+        reason = "ExpiresBeforeLabels"
+        parts.append(
+            "rows expire before their labels are mature, so set spec.recording.retention to"
+            f" {compute_needed_days(maturity)}d"
+        )
+    return _report(reason, "; ".join(parts), labels)
+
+
+def _describe_eviction(status: RecordingStatus) -> str:
+    if status.thinned_until is None:
+        return f"maxSize has deleted {format_count(status.evicted, 'row')} early"
+    return (
+        f"maxSize keeps about 1 in {1 / status.thinned_rate:,.0f} of the rows from before"
+        f" {_format_time(status.thinned_until)}"
+    )
+
+
+def _format_time(seconds: float) -> str:
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def count_recorded_labels(conditions: Iterable[Condition]) -> int:

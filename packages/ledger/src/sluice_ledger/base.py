@@ -133,6 +133,10 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         with self._snapshot() as snapshot:
             return snapshot.read_retention()
 
+    def read_retention_limit(self) -> timedelta | None:
+        """Return the period that applies now. See `Ledger.read_retention_limit`."""
+        return self.read_retention()
+
     @abstractmethod
     def _snapshot(self) -> AbstractContextManager[Snapshot]:
         """Open a read transaction."""

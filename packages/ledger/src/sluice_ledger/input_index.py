@@ -28,7 +28,7 @@ BLOCK_COLUMNS: Final = "sequence, deployment, head, requests, subjects, body"
 _INDEX_BYTES: Final = 40
 """The approximate size of a row in `input_request`, apart from its request ID and row numbers."""
 _AT_ONCE: Final = 100
-"""The most blocks that are deleted in a transaction, or searched in a statement."""
+"""The most blocks that are searched in a statement."""
 _ADD_BLOCK = """
 INSERT INTO input_block (deployment, arrived, at, size, row_count, head, subjects, requests, body)
 VALUES (:deployment, :now, :at, :size, :count, :head, :subjects, :requests, :body)
@@ -65,10 +65,6 @@ _SUBJECTS = f"""
 SELECT sequence, subjects FROM input_block WHERE sequence > :block AND subjects IS NOT NULL
 ORDER BY sequence LIMIT {_AT_ONCE}
 """
-_OLDEST = f"""
-SELECT sequence, size, arrived FROM input_block WHERE {OWNED} ORDER BY sequence LIMIT 1
-"""
-_LIMITS = f"SELECT size - max_bytes, retention FROM recording WHERE {OWNED}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,16 +129,7 @@ class InputIndex:
         places = self.locate(keys)
         self._change_labels(_DELETE_LABELS, places, places)
         for number in {number for own in places.values() for number, _ in own}:
-            block = self.load(number)
-            rest = take_rows(block, [key not in places for key in list_keys(block)])
-            if not rest.requests:
-                self._delete(number)
-                continue
-            gone = self._unindex(number) - {request for request, _, _ in rest.requests}
-            self.run(_UNLINK, gone, block=number)
-            values = _format_block(rest)
-            self.execute(_REWRITE_BLOCK, {**values, "block": number})
-            self._index(number, values)
+            self._remove_rows(number, self.load(number), places)
         return sum(map(len, places.values()))
 
     def find_subjects(self, digests: Collection[bytes]) -> list[tuple[bytes, str, int]]:
@@ -164,30 +151,36 @@ class InputIndex:
             )
         return found
 
-    def trim(self, deployment: str, now: float) -> bool:
-        """Delete the oldest blocks beyond the size limit or retention. True means call again."""
-        own = {"deployment": deployment}
-        ((excess, retention),) = self.execute(_LIMITS, own)
-        for _ in range(_AT_ONCE):
-            if not (oldest := self.execute(_OLDEST, own)):
-                return False
-            ((number, size, arrived),) = oldest
-            is_expired = arrived < now - retention
-            if excess <= 0 and not is_expired:
-                return False
-            self._delete(number, is_evicted=not is_expired)
-            excess -= size
-        return True
+    def evict(self, number: int, block: InputBlock, keys: Collection[Key]) -> int:
+        """Delete some rows of a loaded block for the size limit, and return its new size."""
+        self._change_labels(
+            _DELETE_LABELS, keys, dict.fromkeys(keys, ((number, block.deployment),))
+        )
+        self._count(block.deployment, evicted=len(keys))
+        return self._remove_rows(number, block, keys)
 
-    def _delete(self, number: int, *, is_evicted: bool = False) -> None:
+    def delete(self, number: int) -> None:
+        """Delete a block with its labels."""
         self._unindex(number)
         own = {"block": number}
         self.execute("DELETE FROM input_subject WHERE block = :block", own)
         labels = self.execute("DELETE FROM input_label WHERE block = :block RETURNING block", own)
-        ((deployment, rows),) = self.execute(
-            "DELETE FROM input_block WHERE sequence = :block RETURNING deployment, row_count", own
+        ((deployment,),) = self.execute(
+            "DELETE FROM input_block WHERE sequence = :block RETURNING deployment", own
         )
-        self._count(deployment, labelled=-len(labels), evicted=rows * is_evicted)
+        self._count(deployment, labelled=-len(labels))
+
+    def _remove_rows(self, number: int, block: InputBlock, keys: Collection[Key]) -> int:
+        rest = take_rows(block, [key not in keys for key in list_keys(block)])
+        if not rest.requests:
+            self.delete(number)
+            return 0
+        gone = self._unindex(number) - {request for request, _, _ in rest.requests}
+        self.run(_UNLINK, gone, block=number)
+        values = _format_block(rest)
+        self.execute(_REWRITE_BLOCK, {**values, "block": number})
+        self._index(number, values)
+        return int(values["size"])
 
     def _index(self, number: int, values: Mapping[str, Any]) -> None:
         added = {"block": number, "deployment": values["deployment"], "rows": values["requests"]}

@@ -16,7 +16,7 @@ BLOCK_BYTES: Final = 512 << 10
 """Even with escapes, a block fits into the 1 MiB that an nginx ingress allows by default."""
 UNFIT_ROW: Final = f"a row is larger than {BLOCK_BYTES >> 10} KiB, or is not valid Unicode"
 _MIN_BLOCKS: Final = 8
-"""The size limit deletes whole blocks, so it must have room for several."""
+"""The size limit thins whole blocks, so it must have room for several."""
 _TYPICAL_CELL_BYTES, _REQUEST_BYTES = 8, 32
 Digests = Sequence[str | None]
 

@@ -1,6 +1,7 @@
 """The ledger interface, independent of the storage backend."""
 
 from collections.abc import Iterable
+from datetime import timedelta
 from typing import Protocol, Self
 
 from sluice_ledger.audit import AuditLog
@@ -96,6 +97,14 @@ class Ledger(
         """Return one page of the deployment's predictions after the cursor. Start with 0.
 
         Each prediction is returned once, including mirrored ones, but without its subject.
+
+        Raises:
+            StoreError: The rows cannot be read.
+        """
+        ...
+
+    def read_retention_limit(self) -> timedelta | None:
+        """Return the retention period, or None if it is unlimited or follows the gates' maturity.
 
         Raises:
             StoreError: The rows cannot be read.

@@ -13,6 +13,8 @@ PAGE_ROWS: Final = 2000
 PAGE_BYTES: Final = 4 << 20
 """Maximum total size of a page's bodies or inputs. A larger item gets its own page."""
 SUMMARY_DAYS: Final = 14
+NO_DEPLOYMENT: Final = "(none)"
+"""The deployment in the key of a document that is about a whole namespace."""
 DOCUMENT_DAYS: Final = 400
 """Days to keep a document after the last write or summary, enough for a model run yearly."""
 
@@ -65,6 +67,12 @@ class DocumentKind(StrEnum):
     """How far the prediction log has been published. Named and written by its publisher."""
     RETENTION = "retention"
     """How long a gate waits for labels or events. Named by gate and written by the operator."""
+    THINNING = "thinning"
+    """How far the size limit has thinned recorded inputs. Written by the ledger."""
+    LATE_LABELS = "late-labels"
+    """A namespace's daily counts of labels that may be too late. Written by the ledger."""
+    LABEL_IMPORT = "label-import"
+    """The progress of an incremental import, or the failures of all. Written by the imports."""
     BACKTEST = "backtest"
     """A candidate's latest backtest, named by its digest, or the list of submissions."""
     TRUSTED_BACKTEST = "trusted-backtest"

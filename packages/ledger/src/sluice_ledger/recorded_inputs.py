@@ -58,6 +58,10 @@ class RecordingStatus:
     """The personal columns of the latest rows."""
     evicted: int = 0
     """Rows that the size limit has deleted before the end of their retention."""
+    thinned_until: float | None = None
+    """The time up to which the size limit has left only a sample of the rows."""
+    thinned_rate: float = 1.0
+    """The share of older rows that the size limit currently keeps."""
     dropped: int = 0
     """Sampled rows that could not be stored."""
     problem: str = ""

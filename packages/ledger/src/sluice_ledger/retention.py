@@ -1,7 +1,8 @@
 """How long the service keeps records: a period that is set, or as long as gates need them.
 
-The operator stores each gate's maturity in a document. A request lapses when its period has passed
-since it was last written, and since either of its revisions last reported traffic.
+The operator stores the maturity of each deployment and of each running gate in a document. A
+request lapses when its period has passed since it was last written, and since any of its revisions
+last reported traffic.
 """
 
 import math

@@ -13,11 +13,12 @@ from pydantic import BaseModel
 
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
 from sluice_ledger.namespaces import OWNER
+from sluice_ledger.own_documents import GET_DOCUMENT
 from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.pair_spelling import PairSpelling
 from sluice_ledger.segments import build_segment_key
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
-from sluice_ledger.sql_monitoring import GET_DOCUMENT, REVIEW_COLUMNS, to_review
+from sluice_ledger.sql_monitoring import REVIEW_COLUMNS, to_review
 from sluice_ledger.sums import find_parser
 
 NO_INPUTS: Final = "{}"

@@ -21,6 +21,7 @@ from sluice_ledger.input_index import (
     parse_block,
     take_rows,
 )
+from sluice_ledger.input_limits import read_thinning, trim_inputs
 from sluice_ledger.namespaces import NamespacedStore, qualify
 from sluice_ledger.paging import read_page
 from sluice_ledger.recorded_inputs import (
@@ -102,6 +103,7 @@ class SqlInputs(NamespacedStore, SqlErasure):
         key = self._find_key(deployment, may_claim=False)
         with self._begin_read() as execute:
             found = execute(_STATUS, {"deployment": key, "since": self._clock() - PROBLEM_SECONDS})
+            thinning = read_thinning(execute, key) if found else None
         if not found:
             return RecordingStatus()
         ((rate, most, retention, head, *counts),) = found
@@ -109,6 +111,8 @@ class SqlInputs(NamespacedStore, SqlErasure):
         return RecordingStatus(
             policy=policy if rate else None,
             withheld=tuple(from_json(head)["withheld"]) if head else (),
+            thinned_until=thinning.until if thinning else None,
+            thinned_rate=thinning.rate if thinning else 1.0,
             **dict(zip(_STATUS_FIELDS, counts, strict=True)),
         )
 
@@ -131,7 +135,7 @@ class SqlInputs(NamespacedStore, SqlErasure):
             labels, links = index.load_outcomes([request for request, _, _ in block.requests])
             index.inputs.add_labels(labels, index.inputs.locate((one[0], one[1]) for one in labels))
             index.inputs.link(links)
-            has_more = index.inputs.trim(block.deployment, self._clock())
+            has_more = trim_inputs(index.inputs, block.deployment, self._clock())
         if has_more:
             self.expire_inputs()
         return block.count_rows()
@@ -172,7 +176,7 @@ class SqlInputs(NamespacedStore, SqlErasure):
             names = [name for (name,) in execute(_OVER_LIMIT, {"now": self._clock()})]
         while names:
             with self._begin_subjects() as index:
-                if not index.inputs.trim(names[-1], self._clock()):
+                if not trim_inputs(index.inputs, names[-1], self._clock()):
                     names.pop()
 
     def _join(self, blocks: Iterable[InputBlock], found: Rows) -> tuple[RecordedRows, ...]:

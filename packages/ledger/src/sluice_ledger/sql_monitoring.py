@@ -18,6 +18,7 @@ from sluice_ledger.label_parser import LabelParser, spell_label
 from sluice_ledger.monitoring import (
     DOCUMENT_DAYS,
     MAX_WAITING_REVIEWS,
+    NO_DEPLOYMENT,
     PAGE_ROWS,
     SUMMARY_DAYS,
     Document,
@@ -30,7 +31,8 @@ from sluice_ledger.monitoring import (
     SummaryPage,
     SummaryRecord,
 )
-from sluice_ledger.namespaces import unqualify
+from sluice_ledger.namespaces import qualify, unqualify
+from sluice_ledger.own_documents import GET_DOCUMENT, PUT_DOCUMENT
 from sluice_ledger.paging import read_page
 from sluice_ledger.served_rows import SERVED_DAYS
 from sluice_ledger.snapshot import Execute, Rows
@@ -70,16 +72,6 @@ WHERE deployment = :deployment AND revision = :revision AND sequence > :cursor
 ORDER BY sequence LIMIT :most
 """
 
-GET_DOCUMENT = """
-SELECT body, version FROM document WHERE kind = :kind AND deployment = :deployment AND name = :name
-"""
-_PUT_DOCUMENT = """
-INSERT INTO document VALUES (:kind, :deployment, :name, 1, :now, :body)
-ON CONFLICT (kind, deployment, name) DO UPDATE
-SET version = document.version + CAST(document.body <> excluded.body AS integer),
-    written = :now, body = excluded.body
-RETURNING version
-"""
 _CREATE_DOCUMENT = """
 INSERT INTO document VALUES (:kind, :deployment, :name, 1, :now, :body)
 ON CONFLICT DO NOTHING RETURNING version
@@ -197,7 +189,7 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
     def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
         """See `MonitoringStore.put_document`."""
         check_document(self._name, key, body)
-        statement = {None: _PUT_DOCUMENT, 0: _CREATE_DOCUMENT}.get(version, _REPLACE_DOCUMENT)
+        statement = {None: PUT_DOCUMENT, 0: _CREATE_DOCUMENT}.get(version, _REPLACE_DOCUMENT)
         values = {**self._locate(key), "body": body, "version": version, "now": self._clock()}
         with self._begin_write() as execute:
             rows = execute(statement, values)
@@ -246,6 +238,8 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         return ReviewPage(rows=spelled, cursor=last, has_more=has_more)
 
     def _locate(self, key: DocumentKey) -> dict[str, str]:
+        if key.deployment == NO_DEPLOYMENT:
+            return key.to_dict() | {"deployment": qualify(self._namespace, NO_DEPLOYMENT)}
         return key.to_dict() | {"deployment": self._find_key(key.deployment)}
 
     def _insert_summaries(self, execute: Execute, summaries: Sequence[SummaryRecord]) -> int:

@@ -134,12 +134,13 @@ class SqlReviewDraws(SqlMonitoring):
         """Return whether a row must be drawn even without its inputs.
 
         A full disk or the size limit can remove one end of a sorted batch, which would then never
-        be judged. Rows from well before the oldest stored one are only an earlier period.
+        be judged. Rows from well before the complete ones are only an earlier period.
         """
         assert recording.policy
         if not (recording.evicted or recording.dropped):
             return False
-        start = (recording.oldest or 0) - _BATCH_SECONDS * bool(recording.evicted)
+        complete_since = recording.thinned_until or recording.oldest or 0
+        start = complete_since - _BATCH_SECONDS * bool(recording.evicted)
         request = unqualify(self._namespace, row, "request_id").request_id
         is_due = start <= row.at < self._clock() - _UPLOAD_SECONDS
         return is_due and is_sampled(request, row.row, recording.policy.sample_rate)

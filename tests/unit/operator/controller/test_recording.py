@@ -1,11 +1,15 @@
 """The operator copies `spec.recording` to the ledger, and reports what is stored."""
 
+from dataclasses import replace
+from datetime import timedelta
+
 import pytest
+from prometheus_client import CollectorRegistry
 from sluice.services.installation.target import Target
 from sluice.services.monitor.view import read_views
 from sluice_core.api.recording import Recording
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.controller.recording import RecordingSync
+from sluice_operator.controller.recording import RecordingSync, describe_recording
 from sluice_operator.laptop import controller
 from support.eventually import eventually
 from support.ledger.inputs import POLICY, record_inputs
@@ -61,3 +65,36 @@ def test_unmonitored_deployment_shows_its_current_counts(tmp_path, monkeypatch):
         eventually(lambda: "no rows" in show(), within=10)
         record_inputs(ledger, "churn", {"age": [1, 2]}, ids="ab")
         eventually(lambda: "2 rows" in show(), within=10)
+
+
+def test_condition_reports_thinning_and_a_retention_below_the_maturity(tmp_path):
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        ids, small = list(map(str, range(100))), replace(POLICY, max_bytes=6000)
+        record_inputs(ledger, "churn", {"age": ids}, ids=ids, policy=small)
+        status = ledger.read_recording("churn")
+    (kept,), (lost,) = (describe_recording(status, timedelta(days)) for days in (60, 90))
+    assert (kept.status, lost.status, lost.reason) == (True, False, "ExpiresBeforeLabels")
+    assert "keeps about 1 in 2 of the rows" in kept.message
+    assert "retention to 135d" in lost.message
+
+
+def test_a_first_model_reports_a_period_below_its_maturity_until_it_is_raised(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(controller, "LOCAL_REFRESH_SECONDS", 0.01)
+    laptop, registry = AuditedLaptop.at(tmp_path), CollectorRegistry()
+    gate = {"name": "errors", "metric": "Accuracy", "labels": {"maturity": "1440h"}}
+    laptop.wants("v1").home.apply(wanted("v1", gates=[gate | {"comparison": "Relative"}]))
+    laptop.home.write_retention(30)
+    for collector in laptop.controller.collectors:
+        registry.register(collector)
+
+    def is_reported():
+        laptop.run(1)
+        labels = {"namespace": "default", "deployment": "churn", "reason": "MaturityAboveRetention"}
+        return registry.get_sample_value("sluice_deployment_labels_late", labels)
+
+    with laptop.controller.recording.run():
+        eventually(is_reported, within=10)
+        laptop.home.write_retention(90)
+        eventually(lambda: not is_reported(), within=10)

@@ -18,6 +18,6 @@ class Recording(ApiModel):
     sample_rate: Annotated[Decimal, Field(gt=0, le=1)] = 1.0
     """Share of the rows to store."""
     max_size: Quantity = "1Gi"
-    """Limit for the deployment's stored inputs. The oldest are deleted first."""
+    """Limit for the deployment's stored inputs. Older rows are thinned."""
     retention: Annotated[Duration, Field(gt=timedelta(0))] = timedelta(days=90)
     """How long inputs and their labels are kept, even after predictions have expired."""

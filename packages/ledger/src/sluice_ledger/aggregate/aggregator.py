@@ -47,6 +47,9 @@ class Aggregator:
         self._unjoined = _find_unjoined(existing, batches)
         self._tally = Tally(existing, position.last, position.log_start)
         self.rows = self._tally.rows
+        self.early_labels: Counter[str] = Counter()
+        """By namespace, the labels that were stored before their first prediction."""
+        self._namespace = ""
         self._existing = existing
         self._position = position
         self._is_lacked = cache(partial(is_lacked_class, parsers=existing.parsers))
@@ -66,7 +69,7 @@ class Aggregator:
         """Process all records of one batch and return the outcome."""
         self._unanswered, self._refused = 0, []
         self._unpredicted = self._expect_labels()
-        self._answered_only = batch.answered_only
+        self._answered_only, self._namespace = batch.answered_only, batch.namespace
         before = len(self.rows.conflicts)
         fates = Counter(self._add_records(batch))
         self._count_unjoined()
@@ -134,6 +137,8 @@ class Aggregator:
         key = build_key((one.request_id, one.row))
         answers = self._existing.answers.get(key)
         if not answers:
+            if key in self._existing.labels:
+                self.early_labels[self._namespace] += 1
             self._drop_impossible_label(key, one)
         elif kept := answers.get(one.revision):
             refused = Conflict(

@@ -19,6 +19,7 @@ from sluice_ledger.aggregate.commit_rows import LedgerPosition
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import RefusedError, StoreError
+from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup, partition
 from sluice_ledger.postgres.backfill import (
@@ -108,7 +109,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             writer = PostgresWriter(connection, present.day, index)
             writer.write_commit(aggregator.rows, aggregator.position)
             subjects.inputs.write_labels(aggregator.rows, recorded)
-            return self._report_expiry(results, partial(self._find_elapsed_period, connection))
+            results = self._report_expiry(results, partial(self._find_elapsed_period, connection))
+            outcomes = zip(batches, results, strict=True)
+            count_arrivals(subjects.execute, outcomes, aggregator.early_labels, self._clock())
+            return results
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""

@@ -24,6 +24,7 @@ from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.columns import from_blocks
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
+from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.recorded_inputs import InputBlock
@@ -136,6 +137,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                     aggregator.add_unjoined(block)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
             subjects.inputs.write_labels(aggregator.rows, {})
+            count_arrivals(subjects.execute, (), aggregator.early_labels, self._clock())
         return aggregator.position.last - before.last
 
     @override
@@ -155,7 +157,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
             find_period = partial(find_elapsed_period, self._path, connection, before.tick)
             subjects.inputs.write_labels(aggregator.rows, recorded)
-            return self._report_expiry(results, find_period)
+            results = self._report_expiry(results, find_period)
+            outcomes = zip(batches, results, strict=True)
+            count_arrivals(subjects.execute, outcomes, aggregator.early_labels, self._clock())
+            return results
 
     @override
     def append_inputs(self, block: InputBlock) -> int:

@@ -1,0 +1,119 @@
+"""What goes wrong with a namespace's labels: they are too late, or their import fails."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from pydantic import BaseModel
+
+from sluice_ledger.batch import BatchResult, RecordBatch
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
+from sluice_ledger.namespaces import qualify
+from sluice_ledger.own_documents import Model, load_document, parse_document, save_document
+from sluice_ledger.snapshot import Execute
+
+_DAY: Final = 86_400
+_REPORTED_DAYS: Final = 3
+"""How long a problem is reported after it last occurred."""
+_ARRIVALS, _FAILURES = (
+    DocumentKey(kind=kind, deployment=NO_DEPLOYMENT, name=name)
+    for kind, name in ((DocumentKind.LATE_LABELS, "days"), (DocumentKind.LABEL_IMPORT, "failures"))
+)
+
+
+class LabelCounts(BaseModel):
+    """New labels, and those that match nothing in a ledger whose predictions have expired."""
+
+    new: int = 0
+    late: int = 0
+
+    def add(self, other: "LabelCounts") -> None:
+        """Add the other counts to these."""
+        self.new += other.new
+        self.late += other.late
+
+
+class _Arrivals(BaseModel):
+    days: dict[int, LabelCounts] = {}
+
+
+class _Failures(BaseModel):
+    imports: dict[str, tuple[float, str]] = {}
+
+
+def count_arrivals(
+    execute: Execute,
+    outcomes: Iterable[tuple[RecordBatch, BatchResult]],
+    early: Mapping[str, int],
+    now: float,
+) -> None:
+    """Add a commit to the daily counts, which begin with the first late label.
+
+    Args:
+        execute: The commit's transaction.
+        outcomes: Its batches and their results.
+        early: By namespace, the stored labels whose first prediction is in this commit.
+        now: The time, in seconds since the epoch.
+    """
+    changes = defaultdict(LabelCounts, {name: LabelCounts(late=-n) for name, n in early.items()})
+    for batch, result in outcomes:
+        if batch.labels and result.new:
+            late = result.unanswered if result.retention_days else 0
+            changes[batch.namespace].add(LabelCounts(new=result.new, late=late))
+    for namespace, change in changes.items():
+        # The sender of an early label may have omitted the namespace.
+        for owner in dict.fromkeys((namespace, "" if change.late < 0 else namespace)):
+            key = replace(_ARRIVALS, deployment=qualify(owner, NO_DEPLOYMENT))
+            days = _select_recent(load_document(execute, key, _Arrivals), now)
+            if days or change.late > 0:
+                days.setdefault(int(now // _DAY), LabelCounts()).add(change)
+                save_document(execute, key, _Arrivals(days=days), now)
+                break
+
+
+def read_arrivals(ledger: Ledger, now: float) -> LabelCounts:
+    """Return the counts of the last three days."""
+    total = LabelCounts()
+    for arrivals in _read_shared(ledger, _ARRIVALS, _Arrivals):
+        for counts in _select_recent(arrivals, now).values():
+            total.add(counts)
+    return total
+
+
+def report_import(ledger: Ledger, name: str, problem: str, now: float) -> None:
+    """Record why an import has failed. An empty `problem` clears all names with this prefix."""
+    while True:
+        stored = ledger.get_document(_FAILURES)
+        before = parse_document(_Failures, stored.body if stored else None).imports
+        after = {
+            key: one
+            for key, one in before.items()
+            if not key.startswith(name) and _is_recent(one[0], now)
+        }
+        if problem:
+            after[name] = now, problem
+        body, version = _Failures(imports=after).model_dump_json(), stored.version if stored else 0
+        if after == before or ledger.put_document(_FAILURES, body, version):
+            return
+
+
+def list_failed_imports(ledger: Ledger, now: float) -> list[str]:
+    """Return the problem of each import whose last run has failed recently."""
+    found = (one.imports.values() for one in _read_shared(ledger, _FAILURES, _Failures))
+    return [problem for some in found for at, problem in some if _is_recent(at, now)]
+
+
+def _read_shared(ledger: Ledger, key: DocumentKey, model: type[Model]) -> Iterator[Model]:
+    """Yield the namespace's document, and that of the senders that name no namespace."""
+    found = dict.fromkeys(one.get_document(key) for one in (ledger, ledger.in_namespace("")))
+    return (parse_document(model, one.body) for one in found if one)
+
+
+def _select_recent(arrivals: _Arrivals, now: float) -> dict[int, LabelCounts]:
+    return {day: counts for day, counts in arrivals.days.items() if _is_recent(day * _DAY, now)}
+
+
+def _is_recent(at: float, now: float) -> bool:
+    return now - at < _REPORTED_DAYS * _DAY
