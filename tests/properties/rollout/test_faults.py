@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_core.rules_version import UNIT_RULES
-from sluice_operator.rollout import guard
+from sluice_operator.rollout import findings, guard
 from sluice_operator.rollout.decide import RULES
 from support.rollout.machine.search import (
     describe_violations,
@@ -62,6 +62,27 @@ RARE_HISTORIES = {
         *(("package", "preview"), START, PROCEED),
         *(("replace_plan", "required backtest"), FINISH),
     ],
+    "a gate only observes after an edit has reset its proof": [
+        *(("package", "default", "defaults"), START, PROCEED),
+        *(("tighten", "require more samples", 0), ("edit", "only observe", 0), FINISH),
+    ],
+    "a gate only observes when labels overturn its proof": [
+        *(("logs", "trade-off", "defaults"), START, ("send_pairs", "better"), BAKE),
+        *(("send_pairs", "worse"), ("edit", "only observe", 0), FINISH),
+    ],
+    "an edit makes the running step equal to a later one": [
+        *(("package", "default", "built-in"), START, ("backtest", "better")),
+        *(("send_pairs", "better", "unlabelled"), ("edit", "await only slo", 0), WAIT),
+        *(("edit", "delete gate", 0), PROCEED),
+    ],
+    "the model changes and returns during a manual pause": [
+        *(("package", "canary"), START, ("ask", "Pause"), ("release",), WAIT),
+        *(("restart",), ("reapply", 1), WAIT, BAKE),
+    ],
+    "a policy withdraws and clears a model during a manual pause": [
+        *(("package", "canary"), START, ("ask", "Pause"), WAIT),
+        *(("set_policy", "Stop"), WAIT, ("set_policy", "cleared"), WAIT, BAKE),
+    ],
 }
 """Histories that the short search is unlikely to draw."""
 
@@ -90,6 +111,14 @@ def test_a_resumed_step_can_drop_a_gate_that_it_has_proven():
     resumed = [("server", "canary", "defaults"), START, ("edit", "remove all steps", 5), WAIT]
     renamed = [("finish",), ("edit", "rename gate", 1), WAIT, ("follow_advice",)]
     assert play([*resumed, *renamed]) is None
+
+
+def test_only_a_safe_backtest_refutes_the_finding_of_an_earlier_one(monkeypatch):
+    found = [("package", "default", "built-in"), START, ("backtest", "trade-off"), WAIT]
+    assert play([*found, ("backtest", "better"), WAIT, FINISH]) is None
+    assert play([*found, ("backtest", "unclear"), WAIT]) is None
+    monkeypatch.setattr(findings, "_has_safe_backtest", lambda _: True)
+    assert play([*found, ("backtest", "unclear"), WAIT]) == ("9 holds", "Finding")
 
 
 def test_harm_is_listed_while_the_stable_server_is_down():

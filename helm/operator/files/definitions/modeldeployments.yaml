@@ -4117,6 +4117,13 @@ spec:
                     description: The user and the reason.
                     type: string
                     maxLength: 2048
+              keptPauses:
+                description: Revisions whose next rollout starts paused.
+                type: array
+                items:
+                  type: string
+                  maxLength: 128
+                maxItems: 256
               keptFindings:
                 description: Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`.
                 type: array

@@ -229,6 +229,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         waivers=tuple(map(Waiver.model_validate, plain.get("waivers", ()))),
         progress=Progress.model_validate(progress) if progress else None,
         manual_pause=None if manual is None else ManualPause.model_validate(manual),
+        kept_pauses=tuple(plain.get("keptPauses", ())),
         kept_findings=tuple(plain.get("keptFindings", ())),
         step=step.get("index", 0),
         step_since=parse_optional_time(step.get("since")),

@@ -162,6 +162,7 @@ class StatusView:
             "waivers": [_compact(one) for one in status.waivers] or None,
             "progress": status.progress and _compact(status.progress),
             "manualPause": status.manual_pause and _compact(status.manual_pause),
+            "keptPauses": list(status.kept_pauses) or None,
             "keptFindings": list(status.kept_findings) or None,
             "pause": _pause(status),
             "interruption": _interruption(status),

@@ -16,6 +16,7 @@ from sluice_operator.rollout.guard import apply_guarded
 from sluice_operator.rollout.hold_state import (
     adopt_attempt,
     bind_actions,
+    carry_manual_pause,
     keep_manual_pause,
     publish_holds,
 )
@@ -138,7 +139,7 @@ def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     moved, events = follow_edits(spec, keep_findings(spec, status, updated.status), seen.now)
     edited = keep_manual_pause(RuleResult(status=moved, events=events), seen)
     result = apply_guarded(RULES, spec, edited.status, bind_actions(status.holds, seen))
-    result = keep_manual_pause(result, seen)
+    result = keep_manual_pause(carry_manual_pause(status, result), seen)
     after = record_progress(spec, edited.status, end_stale_preview(result.status), seen.now)
     after = publish_holds(spec, set_undo_target(status, after), seen)
     return replace(result, status=after, events=(*updated.events, *edited.events, *result.events))

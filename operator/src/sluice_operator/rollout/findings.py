@@ -1,6 +1,7 @@
 """The findings that a user must accept, including those whose gate was edited since."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.v1alpha1 import Gate, Spec
@@ -11,7 +12,10 @@ from sluice_judge.pair_evidence import FINDINGS, Concern
 
 from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, get_concern
 from sluice_operator.rollout.gates import VS_ANCHOR, find_enforced_gates
-from sluice_operator.rollout.status import GateState, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, GateState, Status
+
+PERIOD_LOSS_LIMIT = timedelta(days=8)
+"""How long a canary serves clients with an unaccepted loss. It includes a weekly label upload."""
 
 
 def find_findings(spec: Spec, status: Status) -> Concerns:
@@ -19,6 +23,13 @@ def find_findings(spec: Spec, status: Status) -> Concerns:
     names = (one.split("/") for one in status.kept_findings if one not in status.accepted)
     kept = {gate: Concern(concern) for gate, concern in names}
     return {**kept, **find_concerns(spec, status, Concern.SUSPECTED)}
+
+
+def has_loss_deadline(spec: Spec, status: Status) -> bool:
+    """Return whether a finding pauses a candidate that serves clients, and no user holds it."""
+    is_serving = status.weight > 0 and not spec.is_external
+    is_unattended = not (status.manual_pause or spec.suspend)
+    return is_serving and is_unattended and status.pause_reason in CONCERN_PAUSES
 
 
 def keep_findings(spec: Spec, before: Status, after: Status) -> Status:
@@ -68,7 +79,8 @@ def _is_erased(name: str, gate: Gate | None, before: Status, after: Status) -> b
 
 
 def _has_safe_backtest(state: GateState | None) -> bool:
-    return bool(state and state.backtest and state.backtest.evidence.verdict is Verdict.SAFE)
+    """The whole backtest must be Safe, because a few rows can satisfy a gate with a wide margin."""
+    return bool(state and state.backtest and state.backtest.is_safe)
 
 
 def _is_judged(finding: str, gate: Gate | None, state: GateState | None) -> bool:

@@ -5,11 +5,13 @@ from dataclasses import replace
 from sluice_core.api.holds import MAX_HOLD_TEXT, Hold, HoldKind, ManualPause, select_keys
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message
+from sluice_core.phase import Outcome
 from sluice_core.types import Action, Observation
 
 from sluice_operator.rollout.holds import list_holds
 from sluice_operator.rollout.progress import adopt_progress
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout
+from sluice_operator.rollout.rules.rollback import MAX_REJECTED
 from sluice_operator.rollout.status import PauseReason, Status
 
 _MUST_BE_SEEN = frozenset(
@@ -43,6 +45,22 @@ def bind_actions(shown: tuple[Hold, ...], seen: Observation) -> Observation:
         return replace(action, holds=select_keys(older, action.verb))
 
     return replace(seen, actions=tuple(map(bind, seen.actions))) if seen.actions else seen
+
+
+def carry_manual_pause(before: Status, result: RuleResult) -> RuleResult:
+    """Pause a revision again if its paused attempt ended in a way that needs no Retry."""
+    after, kept = result.status, before.kept_pauses
+    if not (kept or before.manual_pause):
+        return result
+    name = after.candidate.name if after.candidate else ""
+    if before.manual_pause and after.retreat and after.retreat.outcome is not Outcome.ROLLED_BACK:
+        kept = (*kept, name)[-MAX_REJECTED:]
+    elif after.attempt != before.attempt and name in kept:
+        kept = tuple(one for one in kept if one != name)
+        if after.on_trial and not after.going_back:
+            pause = ManualPause(message="A user paused the previous rollout of this model")
+            after = replace(after, manual_pause=pause)
+    return replace(result, status=replace(after, kept_pauses=kept))
 
 
 def keep_manual_pause(result: RuleResult, seen: Observation) -> RuleResult:

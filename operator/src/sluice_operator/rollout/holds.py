@@ -18,7 +18,13 @@ from sluice_judge.gates import can_tally
 from sluice_judge.pair_evidence import Concern
 
 from sluice_operator.rollout.concerns import find_concerns, find_holding_gates, find_open_gates
-from sluice_operator.rollout.findings import describe_finding, find_findings, is_catching_up
+from sluice_operator.rollout.findings import (
+    PERIOD_LOSS_LIMIT,
+    describe_finding,
+    find_findings,
+    has_loss_deadline,
+    is_catching_up,
+)
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
@@ -36,7 +42,12 @@ from sluice_operator.rollout.hold_keys import (
 )
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.new_inputs import may_mirror
-from sluice_operator.rollout.progress import EDITED, build_edit_key, find_lost_proofs, hash_gate
+from sluice_operator.rollout.progress import (
+    EDITED,
+    build_edit_key,
+    build_proof_key,
+    find_lost_proofs,
+)
 from sluice_operator.rollout.servers import is_correction
 from sluice_operator.rollout.status import (
     ALL_TRAFFIC,
@@ -275,11 +286,16 @@ def _list_harm(spec: Spec, status: Status) -> Iterator[Hold]:
 
 def _list_findings(spec: Spec, status: Status) -> Iterator[Hold]:
     for gate, concern in find_findings(spec, status).items():
+        remedy = "Accept the finding to continue with this candidate, or abort the rollout"
+        if concern is Concern.PERIOD_LOSS and has_loss_deadline(spec, status):
+            remedy += (
+                f". It is rolled back after a pause of {PERIOD_LOSS_LIMIT.days} days"
+            )
         yield _hold(
             HoldKind.FINDING,
             build_concern_key(status, gate, concern),
             f"Gate {describe_finding(status, gate, concern)}",
-            "Accept the finding to continue with this candidate, or abort the rollout",
+            remedy,
             (gate,),
             max_weight=0 if status.phase is Phase.PREPARING else None,
             needs_user=concern is not Concern.TOTAL_MOVED or status.pause is not None,
@@ -381,7 +397,7 @@ def list_later_holds(spec: Spec, status: Status, seen: Observation) -> Iterator[
         return
     index, weight = find_next_step(spec, status), status.earned_traffic[0]
     for proof in find_lost_proofs(spec, status):
-        key = build_key(status, "proof", proof.gate, hash_gate(spec.gate(proof.gate)))
+        key = build_proof_key(spec, status, proof)
         if not is_waived(status, key):
             limit = max(weight, proof.weight)
             yield _build_gate_hold(spec, status, HoldKind.PROOF, key, proof.gate, limit=limit)
@@ -410,7 +426,9 @@ def _build_gate_hold(
     if kind is HoldKind.PROOF:
         text = f"Gate {gate} is no longer proven safe, and a finished step rested on it"
     remedy = "Wait for the gate's verdict, or promote the candidate without it"
-    if can_tally(spec.gate(gate)) and status.weight and not status.mirror:
+    if all(one.name != gate for one in spec.gates):
+        remedy = "Restore the gate, or promote the candidate without this proof"
+    elif can_tally(spec.gate(gate)) and status.weight and not status.mirror:
         remedy = (
             "The shadow has ended, so only late labels can decide. Revert any edit of the gate,"
             " abort and retry the rollout, or promote the candidate without this proof"

@@ -18,8 +18,8 @@ from sluice_judge.backtest import count_pairs
 
 from sluice_operator.rollout.batches import needs_requests
 from sluice_operator.rollout.concerns import find_open_gates
-from sluice_operator.rollout.gates import VS_ANCHOR, WAIVED, find_enforced_gates, find_unproven
-from sluice_operator.rollout.hold_keys import build_step_key, hash_briefly, is_waived
+from sluice_operator.rollout.gates import VS_ANCHOR, WAIVED, find_unproven
+from sluice_operator.rollout.hold_keys import build_key, build_step_key, hash_briefly, is_waived
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import STEP_PAUSES, Pause, PauseReason, Status
 from sluice_operator.rollout.step_conditions import RUNNING_PHASES, get_step, has_safe_backtest
@@ -33,6 +33,7 @@ EDITED = (
 )
 _END = "end"
 """The kind of the record that follows the last step."""
+_MAX_PROOFS = 64
 _SETS_TRAFFIC = frozenset({"set_weight", "mirror"})
 
 
@@ -269,7 +270,18 @@ def _add_proofs(
         for name in step.gates
         if name in gates and not find_unproven(status, (name,))
     )
-    return tuple({one.gate: one for one in (*known, *new) if one.gate in gates}.values())
+    kept = (one for one in known if one.gate in gates or _is_held_for(status, one))
+    return tuple({one.gate: one for one in (*kept, *new)}.values())[-_MAX_PROOFS:]
+
+
+def _is_held_for(status: Status, proof: Proof) -> bool:
+    return any((one.kind, one.subjects) == (HoldKind.PROOF, (proof.gate,)) for one in status.holds)
+
+
+def build_proof_key(spec: Spec, status: Status, proof: Proof) -> str:
+    """Return the key of a lost proof. A waiver does not cover a later edit of the gate."""
+    definitions = (hash_gate(one) for one in spec.gates if one.name == proof.gate)
+    return build_key(status, "proof", proof.gate, *definitions)
 
 
 @lru_cache(maxsize=1024)
@@ -283,17 +295,21 @@ def find_lost_proofs(spec: Spec, status: Status) -> tuple[Proof, ...]:
     """Return the proofs that an edit, later labels or a discarded backtest have removed.
 
     A gate on windows starts again in each analysis, which does not affect its earlier proof.
+    Changing a gate's role or removing it does not restore a proof.
     """
     if not (status.progress and status.progress.proofs):
         return ()
-    gates = {gate.name: gate for gate in find_enforced_gates(spec)}
+    gates = {gate.name: gate for gate in spec.gates}
 
     def is_lost(proof: Proof) -> bool:
         gate, state = gates.get(proof.gate), status.gates.get(proof.gate)
-        if gate is None or not find_unproven(status, (gate.name,)):
+        if status.has_accepted(proof.gate, *WAIVED):
+            return False
+        if gate is None:
+            return _is_held_for(status, proof)
+        if not find_unproven(status, (gate.name,)):
             return False
         is_revisable = state is not None and state.evidence.paired is not None
-        is_open = is_revisable or hash_gate(gate) != proof.definition
-        return is_open and not status.has_accepted(gate.name, *WAIVED)
+        return is_revisable or hash_gate(gate) != proof.definition
 
     return tuple(filter(is_lost, status.progress.proofs))

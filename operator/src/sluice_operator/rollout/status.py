@@ -314,6 +314,8 @@ class Status:
     progress: Annotated[Progress | None, Field(exclude_if=operator.not_)] = None
     """Present while steps run. It determines `step` after an edit; see `rollout.progress`."""
     manual_pause: Annotated[ManualPause | None, Field(exclude_if=operator.not_)] = None
+    kept_pauses: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
+    """Revisions that were replaced or withdrawn during a manual pause, and so start paused."""
     kept_findings: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
     step: int = 0

@@ -78,7 +78,8 @@ class Attempt:
     visits: list[Visit] = field(default_factory=list)
     abandoned: list[Visit] = field(default_factory=list)
     """Unfinished steps that an edit has left, and that no later step or action has made up for."""
-    backtested_at: datetime | None = None
+    backtested: set[str] = field(default_factory=set)
+    """The gates whose latest finding came from a backtest, which a Safe backtest can refute."""
     proofs: set[object] = field(default_factory=set)
     safe: set[str] = field(default_factory=set)
     proven: set[str] = field(default_factory=set)
@@ -101,8 +102,6 @@ class Attempt:
 
     def note_verdicts(self, spec: Spec, gates, seen: Observation) -> None:
         """Harm and a withdrawn verdict are remembered, so that only new evidence ends them."""
-        is_new_backtest = seen.backtest and seen.backtest.at != self.backtested_at
-        self.backtested_at = seen.backtest.at if seen.backtest else self.backtested_at
         self.safe, self.proven = set(), set()
         self.findings = {one for one in self.findings if one[1] in _LASTING}
         for gate in spec.gates:
@@ -113,8 +112,10 @@ class Attempt:
             if evidence.verdict is Verdict.SAFE:
                 self.safe.add(gate.name)
                 self.proofs.add(state.test)
+            past = state.backtest if seen.backtest and gate.name in self.backtested else None
+            is_refuted = past and past.has_passed and past.evidence.verdict is Verdict.SAFE
             # A restart can restore an outdated Safe verdict while the source is unavailable.
-            if (evidence.verdict is Verdict.SAFE and not state.error) or is_new_backtest:
+            if (evidence.verdict is Verdict.SAFE and not state.error) or is_refuted:
                 self.findings -= {(gate.name, one) for one in _LASTING}
             if gate.name in self.safe or (not evidence.paired and state.test in self.proofs):
                 self.proven.add(gate.name)
@@ -122,6 +123,8 @@ class Attempt:
             concern = "Harm" if evidence.verdict is Verdict.HARM else concern
             if concern and gate.role != "Observe":
                 self.findings.add((gate.name, str(concern)))
+                self.backtested -= {gate.name}
+                self.backtested |= {gate.name} if state.rests_on_backtest else set()
         self.unproven = frozenset(one.name for one in spec.gates) - self.safe
         if self.visit:
             self._note_proofs(self.visit)
@@ -176,10 +179,18 @@ class Attempt:
     def note_condition(self, after: Status, seen: Observation) -> None:
         """Finish the running step if its condition holds, as it was or as it was edited."""
         if (visit := self.visit) and not visit.is_done:
-            edited = (one for one in self.plan if self._continues(one, visit))
-            forms = (visit.step, *(one for one in edited if one not in visit.others))
+            forms = (visit.step, *self._list_edited_forms(visit))
             if any(self._is_met(one, after, seen) for one in forms):
                 self._finish(visit)
+
+    def _list_edited_forms(self, visit: Visit) -> Iterator[Step]:
+        """An edit can make the running step equal to another one, so steps are counted."""
+        for step in self.plan:
+            if self._continues(step, visit) and self.plan.count(step) > visit.others.count(step):
+                yield step
+        if self.plan.count(visit.step) < visit.others.count(visit.step):
+            earlier = (step for step, _ in self._list_due(visit.weight + 1, 0))
+            yield from (step for step in earlier if self._continues(step, visit))
 
     def enter(self, index: int, weight: int, now: datetime) -> None:
         """Leave the running step for another one, or for the end of the plan."""

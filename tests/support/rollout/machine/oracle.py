@@ -14,7 +14,7 @@
 from dataclasses import replace
 
 from sluice_core.clearance import Effect
-from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.rules_version import UNIT_RULES
 from sluice_core.types import Action, ActionVerb, Revision, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
@@ -39,6 +39,8 @@ class Oracle:
         """What the user of each action saw."""
         self._stables: list[Revision] = []
         self._promoted: set[Revision] = set()
+        self._paused: set[str] = set()
+        """The revisions whose rollout ended during a manual pause, without being rejected."""
         self._counts, self._expect, self._expect_none = (
             report.counts,
             report.expect,
@@ -51,7 +53,7 @@ class Oracle:
             self._expect("7 deletion", after.phase is Phase.TERMINATING)
             return
         if after.attempt != self.attempt.number:
-            self.attempt = Attempt(after.attempt, is_return=after.candidate in self._promoted)
+            self._start_attempt(after)
         action = next((one for one in seen.actions if one.id == after.last_action), None)
         if before.on_trial:
             self._follow_attempt(done, action)
@@ -64,6 +66,12 @@ class Oracle:
             self._follow_stable(done)
         if seen.rules > UNIT_RULES:
             self._check_status(done)
+
+    def _start_attempt(self, after: Status) -> None:
+        self.attempt = Attempt(after.attempt, is_return=after.candidate in self._promoted)
+        if after.candidate and after.candidate.name in self._paused:
+            self._paused.remove(after.candidate.name)
+            self.attempt.is_paused = after.on_trial and not after.going_back
 
     def _follow_attempt(self, done: Reconciliation, action: Action | None) -> None:
         attempt, spec, after = self.attempt, done.spec, done.decision.status
@@ -88,6 +96,8 @@ class Oracle:
             is_still = after.on_trial and get_traffic(after) <= get_traffic(done.before)
             self._expect("6 manual pause", is_still, "advanced")
             self._expect("6 manual pause", after.pause, "not shown")
+        elif attempt.is_paused and after.retreat.outcome is not Outcome.ROLLED_BACK:
+            self._paused.add(after.candidate.name)
 
     def _follow_action(self, action: Action, shown: View, reasons: set[str]) -> None:
         attempt = self.attempt

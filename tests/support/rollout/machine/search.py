@@ -64,6 +64,7 @@ SITUATIONS: list[tuple[str, list[Move]]] = [
     ("guardrail", [_START, ("send_pairs", "suspicious"), _WAIT]),
     ("canary", [_START, ("fail", "stable"), _WAIT, ("wait", 31)]),
     ("canary", [_START, ("fail", "both"), _WAIT]),
+    ("canary", [_START, ("ask", "Pause"), ("release",), _WAIT, ("reapply", 1)]),
     ("canary", [_START, ("finish",)]),
     ("canary", [_START, ("finish",), ("wait", 31), ("ask", "Undo")]),
     ("timeouts", [_START, ("finish",), ("wait", 31), ("ask", "Undo"), _WAIT]),

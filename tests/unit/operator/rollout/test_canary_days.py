@@ -74,6 +74,19 @@ def test_one_bad_day_pauses_until_later_days_clear_it():
     assert canary.label(*[0.8] * 20).outcome == "Healthy"
 
 
+@pytest.mark.parametrize(
+    ("verb", "outcome"),
+    [(None, "RolledBack"), (ActionVerb.PAUSE, "TradeOff"), (ActionVerb.ACCEPT, "Progressing")],
+)
+def test_a_loss_keeps_its_traffic_for_eight_days_unless_a_user_acts(verb, outcome):
+    canary = Canary("720h").label(0.9, 0.9, 0.9, 1.6)
+    assert canary.wait(7 * DAY).outcome == "TradeOff"
+    assert "rolled back after a pause of 8 days" in canary.status.holds[0].remedy
+    if verb:
+        canary.act(verb)
+    assert canary.wait(DAY + HOUR).outcome == outcome
+
+
 def test_a_lasting_loss_is_not_reported_as_one_bad_day():
     canary = Canary(minDays=7).label(1.3, 1.4, 1.3)
     assert "exceeded the tolerance in 3 of 3 days" in canary.status.message

@@ -29,6 +29,7 @@ JUDGE = {"analysis": {"gates": ["quality"], "maxDuration": "168h"}}
 BRIEF, LONG = {"pause": {"duration": "1s"}}, {"pause": {"duration": "100h"}}
 TEN, HALF, MOST = ({"setWeight": weight} for weight in (10, 50, 80))
 STORED = ("holds", "waivers", "progress", "manual_pause", "kept_findings", "undo_target")
+STORED += ("kept_pauses",)
 
 
 @cache
@@ -265,6 +266,25 @@ def test_a_proof_that_needs_new_pairs_does_not_advise_waiting():
     rollout.edit(gates=(QUALITY | {"margin": "0.0001", "tolerance": "0"},))
     (hold,) = (one for one in rollout.status.holds if one.kind == "Proof")
     assert "Revert" in hold.remedy
+
+
+@pytest.mark.parametrize(("margin", "holds"), [("0.0001", ["Proof"]), (None, [])])
+def test_removing_a_gate_does_not_restore_its_lost_proof(margin, holds):
+    rollout = Held([MIRROR, JUDGE, APPROVAL, BRIEF], equal(), (QUALITY, RECALL))
+    rollout.edit(gates=margin and (QUALITY | {"margin": margin, "tolerance": "0"}, RECALL))
+    rollout.edit([MIRROR, APPROVAL, BRIEF], (RECALL,)).do(Verb.PROMOTE)
+    assert rollout.wait(HOUR).blocking == holds
+    assert rollout.do(Verb.PROMOTE).outcome == "Healthy"
+
+
+def test_a_manual_pause_returns_with_its_model_until_a_user_ends_it():
+    rollout = Held([MIRROR, APPROVAL]).do(Verb.PAUSE)
+    paused = rollout.spec
+    for holds in (["ManualPause"], ["Approval"]):
+        assert rollout.submit(equal()).blocking == ["Approval"]
+        rollout.spec = paused
+        assert rollout.wait(HOUR).wait(HOUR).blocking == holds
+        assert rollout.do(Verb.RESUME).blocking == ["Approval"]
 
 
 def test_a_tightened_gate_must_be_proven_again():

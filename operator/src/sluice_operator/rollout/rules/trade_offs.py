@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, message_to_dict
-from sluice_core.phase import Phase
+from sluice_core.phase import Outcome, Phase
 from sluice_core.rules_version import HOLD_RULES
 from sluice_core.types import Observation
 from sluice_judge.pair_evidence import Concern
@@ -13,10 +13,16 @@ from sluice_operator.rollout.concerns import (
     Concerns,
     find_open_gates,
 )
-from sluice_operator.rollout.findings import describe_findings, find_findings, is_catching_up
+from sluice_operator.rollout.findings import (
+    PERIOD_LOSS_LIMIT,
+    describe_findings,
+    find_findings,
+    has_loss_deadline,
+    is_catching_up,
+)
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.rules.actions import resume_rollout
-from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
+from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, start_rollback, stay
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 
 _REPLACED_PAUSES = frozenset({None, PauseReason.INCONCLUSIVE, PauseReason.UNPROVEN})
@@ -35,6 +41,25 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
             return None
         resolved = Message("ConcernsResolved", "Resumed, because no gate has a concern any longer")
         return resume_rollout(status, seen, resolved)
+    if cause := _find_overdue_loss(spec, status, seen, concerns):
+        return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
+    return _pause_for(concerns, status, seen)
+
+
+def _find_overdue_loss(
+    spec: Spec, status: Status, seen: Observation, concerns: Concerns
+) -> Message | None:
+    losses = {gate: one for gate, one in concerns.items() if one is Concern.PERIOD_LOSS}
+    is_late = status.pause and seen.now - status.pause.since >= PERIOD_LOSS_LIMIT
+    can_return = seen.rules >= HOLD_RULES and not status.stable_away
+    if not (losses and is_late and can_return and has_loss_deadline(spec, status)):
+        return None
+    found = describe_findings(status, losses)
+    text = f"A loss was not accepted within {PERIOD_LOSS_LIMIT.days} days: {found}"
+    return Message("LossNotAccepted", text, limit=PERIOD_LOSS_LIMIT.total_seconds(), detail=found)
+
+
+def _pause_for(concerns: Concerns, status: Status, seen: Observation) -> RuleResult:
     is_withdrawn = Concern.WITHDRAWN in concerns.values()
     wanted = PauseReason.OVERTURNED if is_withdrawn else PauseReason.TRADE_OFF
     found, name = describe_findings(status, concerns), status.deployment
@@ -43,9 +68,9 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
         f" candidate, or `sluice rollout abort {name}`"
     )
     message = Message(wanted.value, text, detail=found)
-    if keeps_pause:
+    if status.pause_reason is PauseReason.STEP:
         return stay(status, message)
-    if status.pause is None or reason is not wanted:
+    if status.pause is None or status.pause.reason is not wanted:
         return pause_rollout(status, seen.now, wanted, message)
     if not all(_names_gate(status.pause.message, gate) for gate in concerns):
         status = replace(status, pause=replace(status.pause, message=message))

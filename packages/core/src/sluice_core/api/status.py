@@ -762,6 +762,8 @@ class ModelDeploymentStatus(StatusModel):
     """The finished steps of the rollout in progress, and the verdicts on which they rested."""
     manual_pause: ManualPause | None = None
     """A user's pause. `pause` shows it unless the rollout was already paused for another reason."""
+    kept_pauses: tuple[Word, ...] = Field(default=(), max_length=MAX_HOLDS)
+    """Revisions whose next rollout starts paused."""
     kept_findings: tuple[Word, ...] = Field(default=(), max_length=MAX_HOLDS)
     """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
     pause: PauseStatus | None = None
