@@ -22,7 +22,7 @@ spec:
     - name: sluice-verdict
       interval: 1m
       successCondition: result.verdict == "Safe"
-      failureCondition: result.verdict == "Harm"
+      failureCondition: result.verdict == "Harm" || result.rollback == true
       consecutiveSuccessLimit: 1
       failureLimit: 0
       # Pause the Rollout after 14 days of Pending. Keep inconclusiveLimit just below count,

@@ -18,6 +18,12 @@ spec:
             - containerPort: 8080
   strategy:
     canary:
+      # Any router that splits by request works. Without one, each connection stays with one Pod,
+      # so the versions get different clients and a worse model can appear safe.
+      trafficRouting:
+        istio:
+          virtualService: {name: fraud, routes: [predictions]}
+          destinationRule: {name: fraud, stableSubsetName: stable, canarySubsetName: canary}
       steps:
         - setWeight: 20
         # Keep this step last. Nothing reads the verdict after it.
@@ -37,3 +43,36 @@ spec:
                 valueFrom: {podTemplateHashValue: Latest}
               - name: baseline-hash
                 valueFrom: {podTemplateHashValue: Stable}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: fraud
+spec:
+  selector: {app: fraud}
+  ports:
+    - {name: http, port: 8080}
+---
+# Every client must be in the mesh, because other clients bypass this split.
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata:
+  name: fraud
+spec:
+  hosts: [fraud]
+  http:
+    - name: predictions
+      route:
+        - {destination: {host: fraud, subset: stable}, weight: 100}
+        - {destination: {host: fraud, subset: canary}, weight: 0}
+---
+# Argo Rollouts adds the hash of each ReplicaSet to these labels.
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata:
+  name: fraud
+spec:
+  host: fraud
+  subsets:
+    - {name: stable, labels: {app: fraud}}
+    - {name: canary, labels: {app: fraud}}

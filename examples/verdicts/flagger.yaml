@@ -23,7 +23,7 @@ spec:
         type: confirm-promotion
         url: http://sluice-operator-verdicts.sluice/v1/verdicts/shop/fraud
         metadata: {expect: Safe, token: "${SLUICE_VERDICT_TOKEN}"}
-      - name: sluice-harm
+      - name: sluice-rollback
         type: rollback
         url: http://sluice-operator-verdicts.sluice/v1/verdicts/shop/fraud
-        metadata: {expect: Harm, token: "${SLUICE_VERDICT_TOKEN}"}
+        metadata: {expect: Rollback, token: "${SLUICE_VERDICT_TOKEN}"}

@@ -39,6 +39,7 @@ from support.charts.team_cluster import count_quota, kubectl
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.kube.shared_plane import borrow_control_plane
+from support.log_only import open_site
 from support.models.mlflow_app import Mlflow, mlflow_in_process
 from support.operator.stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
 from support.operator.statuses import condition
@@ -293,6 +294,19 @@ def test_the_interval_between_two_attempts_is_not_reported_as_healthy(versions):
 def test_flux_and_argo_agree_on_the_health_of_every_version(git, versions):
     expected = [AS_FLUX[judge_like_argo(one)[0]] for one in versions]
     assert judge_like_flux(git.stage.plane, versions) == expected
+
+
+@pytest.mark.parametrize(
+    ("flipped", "phase", "health"),
+    [(0, "Recommended", "Healthy"), (0.3, "NotRecommended", "Degraded")],
+)
+def test_health_reflects_the_outcome_in_log_only_mode(git, tmp_path, flipped, phase, health):
+    with open_site(tmp_path) as site:
+        site.apply()
+        site.shadow(flipped)
+        body = site.home.rollouts.find("fraud")
+    assert (body["status"]["phase"], judge_like_argo(body)[0]) == (phase, health)
+    assert judge_like_flux(git.stage.plane, [body]) == [AS_FLUX[health]]
 
 
 def test_the_operator_owns_the_status_and_its_finalizer_and_nothing_else(versions):

@@ -18,5 +18,7 @@ data:
       if holds.ScalingLimited then message = message .. "; " .. holds.ScalingLimited end
       return {status = "Progressing", message = message}
     end
-    if status.phase == "Healthy" then return {status = "Healthy", message = message} end
+    if status.phase == "Healthy" or status.phase == "Recommended" then
+      return {status = "Healthy", message = message}
+    end
     return {status = "Degraded", message = message}

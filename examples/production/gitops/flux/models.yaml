@@ -18,6 +18,8 @@ spec:
       kind: ModelDeployment
       failed: >-
         status.conditions.exists(c, c.type == 'Stalled' && c.status == 'True')
-        || (status.phase != 'Healthy' && status.conditions.exists(c, c.type == 'Reconciling' && c.status == 'False'))
+        || (!(status.phase in ['Healthy', 'Recommended'])
+        && status.conditions.exists(c, c.type == 'Reconciling' && c.status == 'False'))
       current: >-
-        status.phase == 'Healthy' && status.conditions.exists(c, c.type == 'Reconciling' && c.status == 'False')
+        status.phase in ['Healthy', 'Recommended']
+        && status.conditions.exists(c, c.type == 'Reconciling' && c.status == 'False')

@@ -288,9 +288,7 @@ def _list_findings(spec: Spec, status: Status) -> Iterator[Hold]:
     for gate, concern in find_findings(spec, status).items():
         remedy = "Accept the finding to continue with this candidate, or abort the rollout"
         if concern is Concern.PERIOD_LOSS and has_loss_deadline(spec, status):
-            remedy += (
-                f". It is rolled back after a pause of {PERIOD_LOSS_LIMIT.days} days"
-            )
+            remedy += f". It is rolled back after a pause of {PERIOD_LOSS_LIMIT.days} days"
         yield _hold(
             HoldKind.FINDING,
             build_concern_key(status, gate, concern),

@@ -74,6 +74,12 @@ class Site(SimulatedStage):
         response = self.http.get(path, params={"candidate": candidate, "baseline": baseline})
         return "{verdict} {reason}".format_map(response.raise_for_status().json())
 
+    def needs_rollback(self, candidate=BETTER, baseline=GOOD):
+        query = {"candidate": candidate, "baseline": baseline, "expect": "Rollback"}
+        response = self.http.get(PATH, params=query)
+        assert response.json()["rollback"] == response.is_success
+        return response.is_success
+
 
 class Reader:
     def __init__(self, site):
@@ -151,6 +157,7 @@ def test_a_manual_decision_is_no_verdict(site, verb, reason):
 def test_an_inconclusive_analysis_is_no_verdict(site, action, reason):
     site.start(BETTER, maxDuration="5s", onInconclusive=action)
     site.finish()
+    assert site.needs_rollback() == (action == "Rollback")
     assert site.read() == f"Pending {reason}"
 
 
@@ -158,6 +165,21 @@ def test_a_superseded_attempt_is_no_verdict(site):
     site.start(BETTER)
     site.start(BAD)
     assert site.read() == "Pending Ended"
+    assert (site.needs_rollback(), site.needs_rollback(BAD)) == (True, False)
+
+
+def test_an_aborted_version_needs_a_rollback_until_it_is_retried(site):
+    revision = site.start(BETTER)
+    site.ask("fraud", "Abort", revision)
+    site.finish()
+    assert site.needs_rollback()
+    assert site.needs_rollback(baseline=BAD)
+    assert not site.needs_rollback(GOOD, BETTER)
+    site.renew_lease(age=61)
+    assert site.needs_rollback()
+    site.ask("fraud", "Retry", revision)
+    site.until("fraud", lambda status: "candidate" in status)
+    assert not site.needs_rollback()
 
 
 def test_a_bake_is_pending(site):
@@ -242,6 +264,9 @@ def test_the_flagger_hooks_follow_the_workloads(safe):
     safe.start(BAD)
     safe.finish()
     assert list_consents(BAD, BETTER) == {"rollback": 200}
+    safe.ask("fraud", "Abort", safe.start(GOOD))
+    safe.finish()
+    assert list_consents(GOOD, BETTER) == {"rollback": 200}
 
 
 def test_the_version_of_a_workload_is_its_image_tag(site):
@@ -257,7 +282,7 @@ def test_the_version_of_a_workload_is_its_image_tag(site):
 def test_the_argo_template_succeeds_only_on_safe():
     (metric,) = load("argo-analysis.yaml", "AnalysisTemplate")["metrics"]
     assert metric["successCondition"] == 'result.verdict == "Safe"'
-    assert metric["failureCondition"] == 'result.verdict == "Harm"'
+    assert metric["failureCondition"] == 'result.verdict == "Harm" || result.rollback == true'
     assert (metric["failureLimit"], metric["consecutiveSuccessLimit"]) == (0, 1)
     assert metric["inconclusiveLimit"] == metric["count"] - 1
     step = load("argo-rollout.yaml", "Rollout")["strategy"]["canary"]["steps"][-1]
@@ -265,6 +290,16 @@ def test_the_argo_template_succeeds_only_on_safe():
     for side, source in {"candidate": "Latest", "baseline": "Stable"}.items():
         assert arguments[f"{side}-hash"] == {"podTemplateHashValue": source}
         assert f"args.{side}-hash" in metric["provider"]["web"]["jsonBody"][f"{side}ReplicaSet"]
+
+
+def test_the_argo_rollout_splits_requests_instead_of_connections():
+    kinds = ("Rollout", "VirtualService", "DestinationRule")
+    rollout, service, rule = (load("argo-rollout.yaml", kind) for kind in kinds)
+    istio, (route,) = rollout["strategy"]["canary"]["trafficRouting"]["istio"], service["http"]
+    subsets = [istio["destinationRule"][f"{side}SubsetName"] for side in ("stable", "canary")]
+    assert istio["virtualService"]["routes"] == [route["name"]]
+    assert [one["destination"]["subset"] for one in route["route"]] == subsets
+    assert [one["name"] for one in rule["subsets"]] == subsets
 
 
 def test_corrected_labels_overturn_the_verdict_on_logs(tmp_path, http):

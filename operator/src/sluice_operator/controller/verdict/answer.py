@@ -1,6 +1,6 @@
 """Derives the verdict on two versions from a deployment and its latest RolloutRun. No I/O."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from sluice_core.api.holds import Hold
@@ -30,6 +30,13 @@ class Answer:
     message: str
     verdict: Literal["Safe", "Harm", "Pending"] = "Pending"
     holds: tuple[Hold, ...] = ()
+    is_dropped: bool = False
+    """Whether the evaluation has ended without a promotion, and only a user can repeat it."""
+
+    @property
+    def needs_rollback(self) -> bool:
+        """Whether another controller should remove the candidate."""
+        return self.verdict == "Harm" or self.is_dropped
 
 
 def find_verdict(body: Object, record: RunStatus, candidate: str, baseline: str) -> Answer:
@@ -44,11 +51,30 @@ def find_verdict(body: Object, record: RunStatus, candidate: str, baseline: str)
     shown = body.get("status") or {}
     if is_deleted(body) or shown.get("observedGeneration") != generation(body):
         return Answer("StaleStatus", "The latest change to the deployment is not processed yet")
-    answer = _judge_status(parse_status(body), record, candidate, baseline)
+    status = parse_status(body)
+    answer = _judge_status(status, record, candidate, baseline)
     clearance = shown.get("governance", {}).get("stable", {})
     if answer.verdict == "Safe" and clearance.get("state") not in _CLEARED:
         return Answer("Unapproved", clearance.get("message", ""))
-    return answer
+    wanted = body["spec"]["model"].get("version")
+    return replace(answer, is_dropped=_is_dropped(status, candidate, wanted))
+
+
+def _is_dropped(status: Status, candidate: str, wanted: str | None) -> bool:
+    """A version that the spec still names starts again after a change of its baseline."""
+    if status.stable and _matches(candidate, status.stable.uri):
+        return False
+    if status.candidate and _matches(candidate, status.candidate.uri):
+        return status.retreat is not None and status.retreat.outcome is Outcome.ROLLED_BACK
+    if (attempt := _find_attempt(status, candidate)) is None:
+        return False
+    is_replaced = attempt.outcome in {Outcome.SUPERSEDED, Outcome.REVERTED}
+    is_wanted = _name_version(attempt.revision.uri) == wanted
+    return attempt.revision.name in status.rejected or (is_replaced and not is_wanted)
+
+
+def _find_attempt(status: Status, version: str) -> Attempt | None:
+    return next((one for one in status.history[::-1] if _matches(version, one.revision.uri)), None)
 
 
 def _judge_status(status: Status, record: RunStatus, candidate: str, baseline: str) -> Answer:
@@ -56,7 +82,7 @@ def _judge_status(status: Status, record: RunStatus, candidate: str, baseline: s
     if status.candidate and _matches(candidate, status.candidate.uri):
         ending = _judge_ending(status.retreat.cause) if status.retreat else None
         return _check_baseline(baseline, stable) or ending or _report_wait("InProgress", status)
-    attempt = next((a for a in status.history[::-1] if _matches(candidate, a.revision.uri)), None)
+    attempt = _find_attempt(status, candidate)
     if attempt is None and status.waiting and _matches(candidate, status.waiting.revision.uri):
         return _report_wait("Unapproved", status)
     if attempt is None:

@@ -46,23 +46,24 @@ from sluice_operator.rollout.revision import run_name
 MAX_BODY_BYTES = 16_384
 _PATH = re.compile(f"/v1/verdicts/({NAME})/({NAME})")
 _USAGE = "use GET /v1/verdicts/NAMESPACE/NAME?candidate=VERSION&baseline=VERSION"
+_Expected = Literal["Safe", "Harm", "Rollback"]
 _log = logging.getLogger(__name__)
 
 
 class _Query(ApiModel):
     candidate: str = Field(min_length=1, max_length=2048)
     baseline: str = Field(min_length=1, max_length=2048)
-    expect: Literal["Safe", "Harm"] | None = None
+    expect: _Expected | None = None
 
 
 class _ArgoBody(ApiModel):
     candidate_replica_set: str
     baseline_replica_set: str
-    expect: Literal["Safe", "Harm"] | None = None
+    expect: _Expected | None = None
 
 
 class _HookMetadata(ApiModel):
-    expect: Literal["Safe", "Harm"]
+    expect: _Expected
     token: str = Field(default="", repr=False)
 
 
@@ -122,7 +123,8 @@ class VerdictEndpoint:
             answer = self._read_verdict(namespace, name, candidate, baseline)
         except WorkloadError as error:
             candidate, baseline, answer = "", "", Answer("UnknownWorkload", str(error))
-        status = HTTPStatus.OK if request.expect in {None, answer.verdict} else HTTPStatus.CONFLICT
+        met = {None, answer.verdict, "Rollback" if answer.needs_rollback else None}
+        status = HTTPStatus.OK if request.expect in met else HTTPStatus.CONFLICT
         holds = [
             one.model_dump(mode="json", by_alias=True, exclude_defaults=True)
             for one in answer.holds
@@ -130,6 +132,7 @@ class VerdictEndpoint:
         return status, {
             "verdict": answer.verdict,
             "reason": answer.reason,
+            "rollback": answer.needs_rollback,
             "message": format_message(answer.message),
             "candidate": candidate,
             "baseline": baseline,
@@ -155,7 +158,8 @@ class VerdictEndpoint:
         record = RunStatus.model_validate(run.get("status") or {})
         answer = find_verdict(body, record, candidate, baseline)
         if answer.verdict != "Harm" and not self.has_controller():
-            return Answer("StaleStatus", "No replica of the operator is the leader")
+            text = "No replica of the operator is the leader"
+            return Answer("StaleStatus", text, is_dropped=answer.is_dropped)
         return answer
 
 
