@@ -136,7 +136,7 @@ def test_a_secret_without_the_log_token_does_not_block_an_upgrade(control_plane,
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     secret = named(rendered(profile("kind")), "Secret", "sluice-ledger")
     words = {key: base64.b64decode(value) for key, value in secret["data"].items()}
-    (tmp_path / "tokens.json").write_bytes(words["tokens-3.json"])
+    (tmp_path / "tokens.json").write_bytes(words["tokens-4.json"])
     tokens = TokenStore(tmp_path / "tokens.json")
     may = {
         name: entry.scopes
@@ -147,7 +147,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     assert may == {
         "operator-token": (Scope.READ, Scope.OPERATE),
         "audit-token": (Scope.AUDIT,),
-        "backtest-token": (Scope.REVIEW, Scope.RECORD, Scope.MONITOR),
+        "backtest-token": (Scope.REVIEW, Scope.RECORD, Scope.BACKTEST),
         "console-token": (Scope.REVIEW, Scope.LABEL, Scope.AUDIT),
         "serving-token": (Scope.WRITE,),
         "label-token": (Scope.LABEL,),
@@ -159,7 +159,9 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "training-token": (Scope.REVIEW, Scope.RECORD),
     }
     assert tokens.find_entry("guessed") is None
-    assert words["tokens.json"] == words["tokens-3.json"]  # `existingSecret` reads the first
+    assert words["tokens.json"] == words["tokens-4.json"]  # `existingSecret` reads the first
+    assert b'"log"' in words["tokens-3.json"]
+    assert b"backtest" not in words["tokens-3.json"], "the Pods of 0.3 would reject this scope"
 
 
 @pytest.mark.parametrize(

@@ -15,11 +15,13 @@
 {{- /* A Secret from an earlier version lacks these tokens, which must not block an upgrade. */}}
 {{- $present := default dict (lookup "v1" "Secret" .Release.Namespace $name).data }}
 {{- $all := $holders }}
-{{- range $who, $scopes := dict "log" "log" "backtest" "review record monitor" }}
+{{- $third := $holders }}
+{{- range $who, $scopes := dict "log" "log" "backtest" "review record backtest" }}
 {{- $key := printf "%s-token" $who }}
 {{- if or (hasKey $present $key) (ne (toString ($.Values.global).generatePasswords) "false") }}
 {{- $_ := set $tokens $key (include "sluice.kept" (list $ $name $key 43)) }}
 {{- $all = append $all (dict "name" $who "scopes" (splitList " " $scopes) "sha256" (get $tokens $key | b64dec | sha256sum)) }}
+{{- if eq $who "log" }}{{ $third = append $third (last $all) }}{{ end }}
 {{- end }}
 {{- end }}
 apiVersion: v1
@@ -39,5 +41,6 @@ data:
   {{- $isOld := and (ne $stored "") (not (contains "operate" $stored)) }}
   tokens.json: {{ dict "tokens" (ternary $earlier $all $isOld) | toJson | b64enc }}
   tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
-  tokens-3.json: {{ dict "tokens" $all | toJson | b64enc }}
+  tokens-3.json: {{ dict "tokens" $third | toJson | b64enc }}
+  tokens-4.json: {{ dict "tokens" $all | toJson | b64enc }}
 {{- end }}

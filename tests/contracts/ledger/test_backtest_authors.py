@@ -97,7 +97,7 @@ def test_a_training_job_changes_neither_a_trusted_result_nor_its_count(clients):
     rollout.advance(5000)
     assert rollout.status.phase == "Shadowing"
     key = DocumentKey(kind=DocumentKind.TRUSTED_BACKTEST, deployment="model", name="sim://2")
-    with pytest.raises(LedgerError, match="requires monitor"):
+    with pytest.raises(LedgerError, match="requires backtest"):
         training.put_document(key, "{}")
     assert write_submissions(training, "model", [], read_submissions(training, "model")[1])
     rollout.ledger = clients["trusted"]

@@ -60,7 +60,7 @@ ALLOWED = {
     "monitor": set(CALLS) - {*WRITES, "read reviews"},
     "reviewer": {"read reviews", "append reviews", "get reference"},
     "training": {"read reviews", "get reference"},
-    "backtester": set(CALLS) - WRITES,
+    "backtester": {"read reviews", "get reference"},
     "all": set(CALLS),
 }
 

@@ -240,7 +240,7 @@ def team_ledgers(plane: ControlPlane) -> Iterator[dict[str, str]]:
         server, urls = running.enter_context(postgres()), {}
         for team in TEAMS:
             tokens = plane.folder / f"{team}-tokens.json"
-            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens-3.json"])
+            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens-4.json"])
             started = service(server.database(), plane.folder, tokens_file=tokens)
             url = urls[team] = running.enter_context(started).url
             eventually(lambda url=url: httpx.get(f"{url}/readyz", trust_env=False).is_success, 60)

@@ -35,7 +35,7 @@ TOKENS = {
     "all": ["write", "label", "read", "erase", "monitor", "review", "operate"],
     "logger": ["log"],
     "auditor": ["audit"],
-    "backtester": ["review", "record", "monitor"],
+    "backtester": ["review", "record", "backtest"],
     "recorder": ["record"],
 }
 

@@ -43,6 +43,8 @@ class Scope(StrEnum):
     """Read the audit log, and record approvals and rollouts in it. Used by the operator."""
     RECORD = "record"
     """Record training, registration, tokens and restores in the audit log. Used by training."""
+    BACKTEST = "backtest"
+    """Store backtests that a GovernancePolicy trusts. Used by backtest jobs."""
 
 
 _IMPLIED_SCOPES = {(Scope.READ,): Scope.OPERATE, (Scope.REVIEW,): Scope.RECORD}

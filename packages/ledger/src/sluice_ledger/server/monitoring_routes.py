@@ -58,7 +58,13 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
     ("PUT", DocumentKind.BACKTEST): (Scope.RECORD, Scope.MONITOR),
     ("GET", DocumentKind.BACKTEST): (Scope.READ, Scope.RECORD, Scope.MONITOR, Scope.AUDIT),
-    ("GET", DocumentKind.TRUSTED_BACKTEST): (Scope.READ, Scope.MONITOR, Scope.AUDIT),
+    ("GET", DocumentKind.TRUSTED_BACKTEST): (
+        Scope.READ,
+        Scope.BACKTEST,
+        Scope.MONITOR,
+        Scope.AUDIT,
+    ),
+    ("PUT", DocumentKind.TRUSTED_BACKTEST): (Scope.BACKTEST, Scope.MONITOR),
 }
 """Accepted scopes by method and document kind. Everything else requires `Scope.MONITOR`."""
 _ANY_JSON: Final[dict[str, Any]] = {
