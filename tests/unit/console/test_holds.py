@@ -52,8 +52,8 @@ def list_kinds(laptop):
     return [one.kind for one in laptop.status.holds if one.blocking]
 
 
-def run(laptop, command):
-    words = ["rollout", command, NAME, "--home", str(laptop.home.root)]
+def run(laptop, command, *options):
+    words = ["rollout", command, NAME, *options, "--home", str(laptop.home.root)]
     return " ".join(CliRunner().invoke(app, words, catch_exceptions=False).output.split())
 
 
@@ -109,6 +109,16 @@ def test_only_a_typed_command_asks_before_it_accepts_a_finding(
     assert ("exit=0" in screen.text) == is_accepted
     assert "Traceback" not in screen.text
     assert bool(laptop.run(1).status.accepted) == is_accepted
+
+
+def test_a_script_accepts_only_the_findings_that_it_names(before_finding):
+    with reconcile_in_background(laptop := before_finding.run(12)):
+        assert "ignored" in run(laptop, "promote", "--full", "--findings", "none")
+        assert "Gate quality" in run(laptop, "accept", "--findings", "ranking,quality/Harm")
+        assert "still held" in run(laptop, "skip", "--findings", "none")
+        assert not laptop.status.accepted
+        run(laptop, "accept", "--findings", "ranking, quality/FlagsMoved")
+    assert laptop.status.accepted == ("quality/FlagsMoved",)
 
 
 def test_promote_needs_a_confirmation_to_end_a_paused_analysis(before_finding):

@@ -23,6 +23,13 @@ NameArgument = Annotated[
     str, typer.Argument(help="name of the ModelDeployment", autocompletion=complete_deployment)
 ]
 ReasonOption = Annotated[str, typer.Option("--reason", "-m", help="stored in the rollout record")]
+FindingsOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="LIST",
+        help="accept only these findings, as comma-separated GATE or GATE/CONCERN, or `none`",
+    ),
+]
 AttemptOption = Annotated[int, typer.Option(help="attempt number; 0 for the latest")]
 FileOption = Annotated[
     Path | None, typer.Option("--file", "-f", help="read a RolloutRun from this YAML file instead")
@@ -135,13 +142,17 @@ def _request_action(
     reason: str,
     *,
     force: bool = False,
+    findings: str | None = None,
     output: Output = Output.TEXT,
 ) -> int:
     from sluice.services.rollouts.actions import request_action
 
     from sluice_cli.rollouts import confirm_waivers, report_result
 
-    result = request_action(target, name, verb, reason, force=force, confirm=confirm_waivers)
+    named = None if findings is None else {one.strip() for one in findings.split(",")} - {"none"}
+    result = request_action(
+        target, name, verb, reason, force=force, findings=named, confirm=confirm_waivers
+    )
     return report_result(result, output)
 
 
@@ -172,9 +183,12 @@ def promote(
     reason: ReasonOption = "",
     full: Annotated[bool, typer.Option("--full", help="skip all remaining steps")] = False,
     exit_code: ActionExitCodeOption = False,
+    findings: FindingsOption = None,
 ) -> None:
     """Approve the waiting step or, with --full, give the candidate all traffic."""
-    code = _request_action(target, name, "PromoteFull" if full else "Promote", reason)
+    code = _request_action(
+        target, name, "PromoteFull" if full else "Promote", reason, findings=findings
+    )
     raise typer.Exit(code if exit_code else 0)
 
 
@@ -186,13 +200,27 @@ def accept(
     reason: ReasonOption = "",
     exit_code: ActionExitCodeOption = False,
     output: OutputOption = Output.TEXT,
+    findings: FindingsOption = None,
 ) -> None:
     """Accept a candidate's trade-off, or keep a model whose promotion late labels contradict."""
-    code = _request_action(target, name, "Accept", reason, output=output)
+    code = _request_action(target, name, "Accept", reason, findings=findings, output=output)
     raise typer.Exit(code if exit_code else 0)
 
 
-_add_command("skip", "SkipStep", "Skip the current step, including its analysis.")
+@app.command()
+@with_target
+def skip(
+    target: Target,
+    name: NameArgument,
+    reason: ReasonOption = "",
+    exit_code: ActionExitCodeOption = False,
+    findings: FindingsOption = None,
+) -> None:
+    """Skip the current step, including its analysis."""
+    code = _request_action(target, name, "SkipStep", reason, findings=findings)
+    raise typer.Exit(code if exit_code else 0)
+
+
 _add_command("abort", "Abort", "Roll back the candidate now.")
 _add_command("retry", "Retry", "Retry the revision that was most recently rolled back.")
 

@@ -1,13 +1,13 @@
 """Requests rollout actions, and describes their results and what to do if they had no effect."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Literal
 
 from sluice_base.text import Text
-from sluice_core.api.holds import HoldKind, select_keys
+from sluice_core.api.holds import Hold, HoldKind, select_keys
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
@@ -18,6 +18,7 @@ from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
@@ -60,7 +61,7 @@ class ActionResult:
     """The user who had already requested the same action, if this request repeats it."""
 
 
-def request_action(
+def request_action(  # noqa: PLR0913 - the options of the commands
     target: Target,
     name: str,
     verb: str,
@@ -69,6 +70,7 @@ def request_action(
     force: bool = False,
     revision: str = "",
     holds: tuple[str, ...] | None = None,
+    findings: Collection[str] | None = None,
     confirm: Callable[[Sequence[str]], None] | None = None,
 ) -> ActionResult:
     """Request an action, and return its result.
@@ -77,6 +79,7 @@ def request_action(
     With `revision`, the controller ignores the action unless it applies to that revision.
     `holds` are the keys of the holds that the user saw, if the caller knows them. `confirm`
     receives any findings and missing proofs that the action would waive, and raises to cancel it.
+    With `findings`, the action accepts only those, each given as `GATE` or `GATE/CONCERN`.
 
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
@@ -87,11 +90,25 @@ def request_action(
     status = parse_status(rollouts.find(name))
     if verb == ActionVerb.UNDO and not force:
         reject_repeated_undo(target, status)
+    if findings is not None:
+        is_stable = status.stable is not None and status.stable.name == chosen
+        if verb == ActionVerb.ACCEPT and is_stable and OVERTURNED not in findings:
+            why = f"{name} has no candidate, and the named findings do not include {OVERTURNED}"
+            return ActionResult(state="ignored", summary="", warning=why)
+        permitted = (one for one in status.holds if _is_permitted(one, findings))
+        holds = select_keys(permitted, ActionVerb(verb))
     holds = choose_keys(status, ActionVerb(verb)) if holds is None else holds
     waived = [one for one in status.holds if one.kind in _EVIDENCE and one.key in (holds or ())]
     if confirm and waived:
         confirm([one.message for one in waived])
     return submit_action(target, rollouts, name, ActionVerb(verb), chosen, reason, holds=holds)
+
+
+def _is_permitted(hold: Hold, findings: Collection[str]) -> bool:
+    if hold.kind not in _FINDINGS:
+        return True
+    concern = hold.key.rpartition("/")[2] if hold.kind == HoldKind.FINDING else "Suspected"
+    return hold.subjects[0] in findings or f"{hold.subjects[0]}/{concern}" in findings
 
 
 def choose_keys(status: Status, verb: ActionVerb) -> tuple[str, ...] | None:

@@ -46,6 +46,7 @@ CAUSES: Final = {
     "NotCleared": ", because the governance policy no longer permits it",
     "NotComparable": ", because it cannot be compared with the stable model",
     "RejectsRequests": ", because it rejected requests",
+    "LossNotAccepted": ", because its loss in the latest period was not accepted in time",
     "MetricsTimeout": ", because a gate received no data",
     "Inconclusive": ", because its gates reached no verdict in time",
     "Unapproved": ", because it was not approved in time",
