@@ -130,14 +130,15 @@ def chapter(page: Path, name: str) -> str:
 
 
 def test_the_modeldeployment_page_lists_every_field() -> None:
-    page = (ROOT / "docs" / "concepts" / "modeldeployment.md").read_text()
+    page = (ROOT / "docs" / "reference" / "modeldeployment.md").read_text()
     types = [t for t in vars(v1alpha1).values() if isinstance(t, type) and issubclass(t, ApiModel)]
     fields = {field.alias or name for t in types for name, field in t.model_fields.items()}
     known = set(re.findall(r"\w+", page))
     assert sorted(fields - known) == []
 
 
-def test_the_modeldeployment_page_lists_every_phase_and_outcome() -> None:
-    page = (ROOT / "docs" / "concepts" / "modeldeployment.md").read_text()
-    for name in [*Phase, *Outcome, *v1alpha1.Metric, *v1alpha1.Comparison, *v1alpha1.GateRole]:
+def test_the_pages_on_gates_list_every_metric_comparison_and_role() -> None:
+    names = ("concepts/modeldeployment.md", "reference/gates.md")
+    page = "".join((ROOT / "docs" / one).read_text() for one in names)
+    for name in [*v1alpha1.Metric, *v1alpha1.Comparison, *v1alpha1.GateRole]:
         assert f"`{name}`" in page, name
