@@ -75,6 +75,11 @@ RARE_HISTORIES = {
         *(("send_pairs", "better", "unlabelled"), ("edit", "await only slo", 0), WAIT),
         *(("edit", "delete gate", 0), PROCEED),
     ],
+    "a shadow of batches drops the idle gate of a postponed step": [
+        *(("package", "unawaited objective", "built-in"), START),
+        *(("tighten", "add named approval", 0), ("replace_plan", "guardrail")),
+        *(("send_pairs", "suspicious"), FINISH),
+    ],
     "the model changes and returns during a manual pause": [
         *(("package", "canary"), START, ("ask", "Pause"), ("release",), WAIT),
         *(("restart",), ("reapply", 1), WAIT, BAKE),

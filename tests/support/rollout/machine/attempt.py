@@ -126,18 +126,18 @@ class Attempt:
                 self.backtested -= {gate.name}
                 self.backtested |= {gate.name} if state.rests_on_backtest else set()
         self.unproven = frozenset(one.name for one in spec.gates) - self.safe
-        if self.visit:
-            self._note_proofs(self.visit)
-            has_pairs = any(
-                s.evidence.paired and s.evidence.paired.tally.cohorts for s in gates.values()
-            )
-            idle = {k for k, s in gates.items() if not (s.evidence.paired or s.evidence.samples)}
-            self.visit.idle = idle if has_pairs and not self.visit.weight else set()
+        self._note_removable(gates)
 
-    def _note_proofs(self, running: Visit) -> None:
-        resumed = (one for one in self.abandoned if self._continues(running.step, one))
-        for visit in (running, *resumed):
+    def _note_removable(self, gates) -> None:
+        """An edit can take a proven or idle gate out of a step, whether it runs or is postponed."""
+        evidence = {name: one.evidence for name, one in gates.items()}
+        has_pairs = any(one.paired and one.paired.tally.cohorts for one in evidence.values())
+        idle = {name for name, one in evidence.items() if not (one.paired or one.samples)}
+        awaited = {name for step in self.plan for name in list_gates(step)}
+        for visit in (*self.visits[-1:], *(one for one in self.abandoned if one.is_postponed)):
             visit.proven |= self.safe
+            visit.idle -= awaited
+            visit.idle |= idle if has_pairs and not visit.weight else set()
 
     def note_action(self, verb: ActionVerb, view: View) -> None:
         """Grant what the user has seen and overridden, and nothing else."""
