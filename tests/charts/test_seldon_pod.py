@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import yaml
+from pydantic import ByteSize, TypeAdapter
 from support.charts.helm import ChartValues, alone, named, profile, rendered
 from support.charts.seldon_server_pod import RELEASES, server_pod
 from support.kube.control_plane import ControlPlane
@@ -125,3 +126,10 @@ def test_envoy_exposes_its_routes_in_releases_that_keep_them_inside_the_pod() ->
         "egress"
     ]
     assert port in {one["port"] for one in egress["ports"]}
+
+
+@pytest.mark.parametrize(("size", "expected"), [("1.5Gi", 3 << 29), ("500M", 500_000_000)])
+def test_a_model_server_knows_the_size_of_its_spool(size: str, expected: int) -> None:
+    pod = pod_of(profile("kind", f'seldon.server.spoolSize="{size}"'), "2.6.0")
+    found = {one["name"]: one.get("value") for own in pod["containers"] for one in own["env"]}
+    assert TypeAdapter(ByteSize).validate_python(found["SLUICE_SPOOL_SIZE"]) == expected

@@ -62,6 +62,7 @@ env:
 {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
 {{- end }}
+  - {{ include "seldon.spoolSize" . }}
 {{- include "seldon.featureStore" . }}
 {{- with include "sluice.telemetry" . }}{{ trim . | nindent 2 }}{{ end }}
 # Relax the ServerConfig's probes for busy nodes.
@@ -83,6 +84,11 @@ volumeMounts: {{- include "seldon.mounts" . | nindent 2 }}
   - {name: SLUICE_FEATURE_STORE, value: {{ tpl .url $ | quote }}}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{- /* seldon.spoolSize: an item of `env`, which keeps the spool below the limit of its volume. */ -}}
+{{- define "seldon.spoolSize" -}}
+{name: SLUICE_SPOOL_SIZE, value: "{{ float64 .Values.server.spoolSize | int64 | default .Values.server.spoolSize }}B"}
 {{- end }}
 
 {{- define "seldon.mounts" -}}
@@ -107,7 +113,7 @@ env:
   - {name: MLSERVER_MODELS_DIR, value: /mnt/agent/models}
   - {name: MLSERVER_LOAD_MODELS_AT_STARTUP, value: "false"}
   - {name: SLUICE_SPOOL, value: /var/lib/sluice/spool}
-  - {name: SLUICE_SPOOL_SIZE, value: "{{ float64 .Values.server.spoolSize | int64 | default .Values.server.spoolSize }}B"}
+  - {{ include "seldon.spoolSize" . }}
   - {name: SLUICE_LEDGER_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
   {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}

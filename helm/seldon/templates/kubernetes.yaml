@@ -96,6 +96,7 @@ template:
         terminationMessagePolicy: FallbackToLogsOnError
         env:
           - {name: OMP_NUM_THREADS, value: "1"}
+          - {{ include "seldon.spoolSize" . }}
           - {name: SLUICE_LEDGER_NAMESPACE, value: {{ quote .Release.Namespace }}}
           {{- if .Values.ledgerToken.existingSecret }}
           - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
