@@ -1,6 +1,12 @@
 """What a caller gets over HTTP from a real server."""
 
+import json
 import math
+import signal
+import sys
+import time
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import httpx
@@ -191,3 +197,27 @@ def test_a_model_that_raises_fails_its_request_only(server_of, failing_package):
     assert "no such region: west" in server.log
     assert server.log.count("Traceback") == 1
     eventually(lambda: {row[0] for row in rows(ledger_of(server))} == {"good"})
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports when data arrived")
+def test_latency_includes_the_wait_in_a_socket_but_not_a_slow_upload(shared_server):
+    if shared_server.host != "asgi":
+        pytest.skip("in MLServer, a request can also wait for another model")
+    names = ("sluice_request_seconds_sum", "sluice_busy_seconds_total")
+    before, body = list(map(shared_server.metric, names)), json.dumps(one_loan()).encode()
+    with closing(HTTPConnection("127.0.0.1", shared_server.client.base_url.port)) as connection:
+        headers = {"content-type": "application/json", "content-length": len(body)}
+        connection.request("POST", "/v2/models/loans/infer", body[:9], headers)
+        time.sleep(0.3)
+        shared_server.process.send_signal(signal.SIGSTOP)
+        try:
+            time.sleep(0.1)
+            sent = time.monotonic()
+            connection.send(body[9:])
+            time.sleep(0.3)
+        finally:
+            shared_server.process.send_signal(signal.SIGCONT)
+        assert connection.getresponse().status == 200
+        waited = time.monotonic() - sent
+    for name, earlier in zip(names, before, strict=True):
+        assert 0.25 < shared_server.metric(name) - earlier < waited + 0.05

@@ -22,6 +22,8 @@ from sluice_serving.limits import read_body_limit
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
 
+RECEIVED_AT = "sluice.received_at"
+"""The key in an ASGI scope for when the last bytes reached a server that has only one model."""
 ARRIVED_AT = ContextVar[float]("arrived_at")
 """The `time.perf_counter` value at which the current request's body was fully read."""
 QUEUED_SECONDS = ContextVar("queued_seconds", default=0.0)

@@ -21,6 +21,7 @@ from sluice_serving.admission import (
     MAX_TINY_BYTES,
     QUEUED_SECONDS,
     RECEIVED,
+    RECEIVED_AT,
     count_backlog_failure,
     handle_in_turn,
     is_backlog,
@@ -143,8 +144,9 @@ async def _forward_request(
         raise HttpError(HTTPStatus.FORBIDDEN, refusal)
     with Share(RECEIVED) as share:
         body = await read_body(receive, headers, read_limit(), share)
-        ARRIVED_AT.set(time.perf_counter())
-        QUEUED_SECONDS.set(0)
+        now = time.perf_counter()
+        ARRIVED_AT.set(arrived := scope.get(RECEIVED_AT, now))
+        QUEUED_SECONDS.set(now - arrived)
         handle = partial(_handle_body, app, scope, headers, sender, find_model)
         if len(body) <= MAX_TINY_BYTES and "content-encoding" not in headers:
             run = partial(handle, body)

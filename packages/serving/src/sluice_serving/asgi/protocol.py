@@ -1,16 +1,26 @@
-"""Sends the head and the body of a response in one packet.
+"""Notes when a request arrived, and sends the head and the body of a response in one packet.
 
 uvicorn writes them separately, so the gateway and the client each wake up twice.
 """
 
 import asyncio
+import socket
+import struct
+import sys
+import time
+from contextlib import suppress
 from typing import Any, cast
 
 from typing_extensions import override
 
+from sluice_serving.admission import RECEIVED_AT
 from sluice_serving.http_parser import HttpProtocol
 
 MAX_HEAD_BYTES = 4096
+_LAST_DATA = struct.Struct("52xI")
+"""Milliseconds since data last arrived. Source: `tcpi_last_data_recv` in Linux's `tcp_info`."""
+_COARSE_CLOCK = 6
+_KERNEL_TICK = time.clock_getres(_COARSE_CLOCK) if sys.platform == "linux" else 0.0
 
 
 class JoiningProtocol(HttpProtocol):
@@ -19,6 +29,21 @@ class JoiningProtocol(HttpProtocol):
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(cast("asyncio.Transport", _JoiningTransport(transport, self.loop)))
+        self._socket = transport.get_extra_info("socket")
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        """Note the time, because a request waits in its socket while the event loop predicts."""
+        super().data_received(data)
+        if self.scope:
+            cast("Any", self.scope)[RECEIVED_AT] = time.perf_counter() - self._measure_wait()
+
+    def _measure_wait(self) -> float:
+        if sys.platform == "linux" and self._socket:
+            with suppress(OSError, struct.error):
+                info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA.size)
+                return max(int(_LAST_DATA.unpack(info)[0]) / 1000 - _KERNEL_TICK, 0.0)
+        return 0.0
 
 
 class _JoiningTransport:
