@@ -6,20 +6,25 @@ promtool runs all scenarios of an alert at once. Each has its own namespace with
 
 import re
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import accumulate, product
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 import yaml
 from sluice_monitor.server.settings import RUNBOOK
 from support.charts.helm import HelmError, alone, rendered
+from support.eventually import eventually
 from support.house import ROOT
 from support.prometheus.alert_cases import CASES, STEP_SECONDS, Case, Series
-from support.prometheus.alerting import FILES
+from support.prometheus.alerting import FILES, Alertmanager
 from support.prometheus.server import chart_promtool
+from support.servers.webhook import listener
 
 Json = dict[str, Any]
 MINUTE = 60 // STEP_SECONDS
@@ -280,6 +285,56 @@ def test_every_alert_links_to_the_configured_runbook(kind: str, tmp_path: Path) 
 def test_a_runbook_url_that_would_give_broken_links_is_rejected(url: str) -> None:
     with pytest.raises(HelmError, match=r"(?s)runbookUrl.*pattern"):
         rendered(alone("prometheus", f'rules.runbookUrl="{url}"'))
+
+
+def test_without_a_gateway_only_lasting_failures_of_stable_alert(tmp_path: Path) -> None:
+    series = []
+    for name, role, failures in (
+        ("broken", "stable", "0+9x60"),
+        ("shadow", "candidate", "0+9x60"),
+        ("quiet", "stable", "0x9 1x50"),
+    ):
+        labels = f'namespace="shop",deployment="{name}",revision="{name}-1"'
+        series += [
+            {"series": f'sluice_revision_info{{{labels},role="{role}"}}', "values": "1x60"},
+            {"series": f'sluice_requests_total{{{labels},outcome="failed"}}', "values": failures},
+        ]
+    checks = [
+        expect_nothing('absent(ALERTS{alertstate="firing",deployment="broken"})', 6 * MINUTE),
+        expect_nothing('max_over_time(ALERTS{alertstate="firing",deployment!="broken"}[1h])', 60),
+    ]
+    play("SluiceRequestsFailing", series, checks, tmp_path)
+
+
+@pytest.mark.parametrize("severity", ["warning", "critical"])
+def test_an_alert_that_recurs_beside_another_is_sent_again(severity: str, tmp_path: Path) -> None:
+    """Like Slack by default, the receiver is not told when an alert resolves."""
+
+    def post(deployment: str, **times: str) -> None:
+        labels = {"alertname": "SluiceRolledBack", "deployment": deployment, "severity": severity}
+        address = f"http://127.0.0.1:{manager.port}/api/v2/alerts"
+        httpx.post(address, json=[{"labels": labels, **times}], trust_env=False).raise_for_status()
+
+    def count_sent() -> int:
+        return sum(one["labels"]["deployment"] == "churn" for own in heard for one in own["alerts"])
+
+    def recur() -> bool:
+        post("churn", endsAt=datetime.now(UTC).isoformat())
+        time.sleep(1.2)  # two group intervals
+        post("churn")
+        time.sleep(1.2)
+        return count_sent() > 1
+
+    with listener(200) as (url, heard):
+        manager = Alertmanager(folder=tmp_path, webhook=url, sends_resolved=False)
+        try:
+            manager.start()
+            post("fraud")
+            post("churn")
+            eventually(count_sent, 30)
+            eventually(recur, 20)
+        finally:
+            manager.stop()
 
 
 def test_the_short_failures_of_a_long_rolling_update_do_not_add_up(tmp_path: Path) -> None:

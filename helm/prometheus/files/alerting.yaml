@@ -59,6 +59,18 @@ groups:
             {{- range printf "topk(1, sluice_revision_info{namespace=%q,deployment=%q,role='candidate'})" $labels.namespace $labels.deployment | query }} (model {{ .Labels.model }}){{ end }}
           description: Clients get no predictions. See the ModelDeployment's Stalled condition for the cause.
           runbook_url: docs/operations/runbook.md#sluicefirstmodelfails
+      - alert: SluiceStableDegraded
+        expr: |-
+          max by (namespace, deployment) (last_over_time(sluice_deployment_phase{phase="Degraded"}[3m]))
+            unless on (namespace, deployment) sluice_deployment_phase{phase!="Degraded"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The stable model of {{ $labels.namespace }}/{{ $labels.deployment }} is degraded
+            {{- range printf "topk(1, sluice_revision_info{namespace=%q,deployment=%q,role='stable'})" $labels.namespace $labels.deployment | query }} (model {{ .Labels.model }}){{ end }}
+          description: "Run `sluice rollout get {{ $labels.deployment }} --namespace {{ $labels.namespace }}` to see the cause."
+          runbook_url: docs/operations/runbook.md#sluicestabledegraded
       - alert: SluiceStreamLagging
         expr: |-
           max by (namespace, deployment) (last_over_time(sluice_deployment_stream_lagging[3m])) == 1
@@ -124,6 +136,30 @@ groups:
           runbook_url: docs/operations/runbook.md#sluicetrafficdiffers
   - name: sluice-serving
     rules:
+      - alert: SluiceRequestsFailing
+        # The gateway also sees a server that is down. Stable's own counters cover installations without a gateway.
+        # `for` is longer than the range, so that one failure of a rarely used model does not alert.
+        expr: |-
+          (
+            sum by (namespace, deployment) (rate(envoy_sluice_responses{code=~"5.."}[4m]) or rate(envoy_sluice_responses{grpc_status=~"2|4|13|14"}[4m]))
+              / sum by (namespace, deployment) (rate(envoy_sluice_responses{deployment!=""}[4m])) > 0.05
+            unless sum by (namespace, deployment) (rate(envoy_sluice_responses{code=~"5.."}[90s]) or rate(envoy_sluice_responses{grpc_status=~"2|4|13|14"}[90s]))
+              / sum by (namespace, deployment) (rate(envoy_sluice_responses{deployment!=""}[90s])) <= 0.025
+          ) or max by (namespace, deployment) (
+            sum by (namespace, deployment, revision) (rate(sluice_requests_total{outcome="failed"}[4m]))
+              / sum by (namespace, deployment, revision) (rate(sluice_requests_total{outcome!="rejected"}[4m])) > 0.05
+            and on (namespace, revision) last_over_time(sluice_revision_info{role="stable"}[3m])
+            unless sum by (namespace, deployment, revision) (rate(sluice_requests_total{outcome="failed"}[90s]))
+              / sum by (namespace, deployment, revision) (rate(sluice_requests_total{outcome!="rejected"}[90s])) <= 0.025
+          )
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Over 5% of requests to {{ $labels.namespace }}/{{ $labels.deployment }} fail
+            {{- range printf "topk(1, sluice_revision_info{namespace=%q,deployment=%q,role='stable'})" $labels.namespace $labels.deployment | query }} (model {{ .Labels.model }}){{ end }}
+          description: Clients get errors, unless a fallback answers. Check the model server's log.
+          runbook_url: docs/operations/runbook.md#sluicerequestsfailing
       - alert: SluicePredictionsLost
         expr: sum by (namespace, deployment, revision) (increase(sluice_ledger_dropped_total[10m])) > 0
         labels: {severity: critical}

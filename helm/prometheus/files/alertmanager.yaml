@@ -10,6 +10,8 @@ route:
   repeat_interval: 2160h
   routes:
     # Critical platform alerts repeat every four hours. Incidents are never critical.
-    - {matchers: ['severity="critical"'], repeat_interval: 4h}
+    - {matchers: ['severity="critical"'], group_by: [alertname, namespace, deployment], repeat_interval: 4h}
+    # In a shared group, an alert that recurs while another deployment's alert fires would count as sent.
+    - {matchers: ['alertname!="SluiceIncident"', 'owner=""'], group_by: [alertname, namespace, deployment]}
 receivers:
   - name: default

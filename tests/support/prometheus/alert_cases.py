@@ -69,12 +69,12 @@ def build_setting(name: str, value: float) -> Series:
     return of_leader(selector, value, value)
 
 
-def build_refusals(label: str) -> Case:
+def build_refusals(label: str, minutes: int = 10) -> Case:
     series = (
         counter(f'envoy_sluice_responses{{{OF_DEPLOYMENT},code="200"}}', 10, 1),
         counter(f"envoy_sluice_responses{{{OF_DEPLOYMENT},{label}}}", 0.5, 20),
     )
-    return Case(series=series, minutes=10, labels=DEPLOYMENT)
+    return Case(series=series, minutes=minutes, labels=DEPLOYMENT)
 
 
 def build_rows(outcome: str, healthy: float, troubled: float) -> Series:
@@ -111,6 +111,15 @@ CASES = {
         minutes=5,
         labels=DEPLOYMENT,
     ),
+    "SluiceStableDegraded": Case(
+        series=(
+            of_leader(f'sluice_deployment_phase{{{OF_DEPLOYMENT},phase="Healthy"}}', 1, None),
+            of_leader(f'sluice_deployment_phase{{{OF_DEPLOYMENT},phase="Degraded"}}', None, 1),
+        ),
+        minutes=5,
+        labels=DEPLOYMENT,
+    ),
+    "SluiceRequestsFailing": build_refusals('code="503"', minutes=5),
     "SluiceLabelsLate": Case(
         series=(
             of_leader(

@@ -31,6 +31,7 @@ class Alertmanager:
 
     folder: Path
     webhook: str
+    sends_resolved: bool = True
     port: int = field(default_factory=lambda: free_ports(1)[0])
     process: Process | None = None
 
@@ -38,7 +39,9 @@ class Alertmanager:
         """Start it, and wait until it responds."""
         config = yaml.safe_load((FILES / "alertmanager.yaml").read_text())
         config["route"] |= {"group_wait": "500ms", "group_interval": "500ms"}
-        config["receivers"][0]["webhook_configs"] = [{"url": self.webhook}]
+        config["receivers"][0]["webhook_configs"] = [
+            {"url": self.webhook, "send_resolved": self.sends_resolved}
+        ]
         self.folder.mkdir(parents=True, exist_ok=True)
         (self.folder / "config.yml").write_text(yaml.safe_dump(config))
         command = [
