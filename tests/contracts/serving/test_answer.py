@@ -2,7 +2,6 @@
 
 import json
 import math
-import signal
 import sys
 import time
 from contextlib import closing
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import httpx
 import numpy as np
+import psutil
 import pytest
 from support.eventually import eventually
 from support.ledger.content import rows
@@ -205,18 +205,23 @@ def test_latency_includes_the_wait_in_a_socket_but_not_a_slow_upload(shared_serv
         pytest.skip("in MLServer, a request can also wait for another model")
     names = ("sluice_request_seconds_sum", "sluice_busy_seconds_total")
     before, body = list(map(shared_server.metric, names)), json.dumps(one_loan()).encode()
-    with closing(HTTPConnection("127.0.0.1", shared_server.client.base_url.port)) as connection:
+    # `shared_server.process` only waits for the server, which another process has forked
+    listeners = (one for one in psutil.net_connections("tcp") if one.status == psutil.CONN_LISTEN)
+    (process,) = (
+        psutil.Process(one.pid) for one in listeners if one.laddr.port == shared_server.http
+    )
+    with closing(HTTPConnection("127.0.0.1", shared_server.http)) as connection:
         headers = {"content-type": "application/json", "content-length": len(body)}
         connection.request("POST", "/v2/models/loans/infer", body[:9], headers)
         time.sleep(0.3)
-        shared_server.process.send_signal(signal.SIGSTOP)
+        process.suspend()
         try:
             time.sleep(0.1)
             sent = time.monotonic()
             connection.send(body[9:])
             time.sleep(0.3)
         finally:
-            shared_server.process.send_signal(signal.SIGCONT)
+            process.resume()
         assert connection.getresponse().status == 200
         waited = time.monotonic() - sent
     for name, earlier in zip(names, before, strict=True):
