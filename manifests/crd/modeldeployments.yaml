@@ -230,6 +230,13 @@ spec:
                           maxLength: 256
                           pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                         maxItems: 16
+                      credentials:
+                        description: 'With `Caller`, only test requests use `secretName`. Default: `Secret`,
+                          for every caller.'
+                        type: string
+                        enum:
+                        - Caller
+                        - Secret
                       example:
                         description: JSON body of a test request, which a revision must answer before
                           it gets traffic.
@@ -2728,6 +2735,12 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: &id004
+                            - Caller
+                            - Secret
                           example:
                             description: See spec.
                             type: string
@@ -2788,13 +2801,13 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: &id004
+                        required: &id005
                         - goal
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: &id005
+                            enum: &id006
                             - detect
                             - classify
                             - score
@@ -2920,6 +2933,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -2980,12 +2997,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3108,6 +3125,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3168,12 +3189,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3295,6 +3316,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3355,12 +3380,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3482,6 +3507,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3542,12 +3571,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3669,6 +3698,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3729,12 +3762,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3845,10 +3878,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id006
+                  required: &id007
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id006
+                x-kubernetes-list-map-keys: *id007
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -4569,10 +4602,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id007
+                  required: &id008
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -4738,6 +4771,10 @@ spec:
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                   maxItems: 16
+                                credentials:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 example:
                                   description: See spec.
                                   type: string
@@ -4798,12 +4835,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id004
+                              required: *id005
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id005
+                                  enum: *id006
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -4985,6 +5022,10 @@ spec:
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                   maxItems: 16
+                                credentials:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 example:
                                   description: See spec.
                                   type: string
@@ -5045,12 +5086,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id004
+                              required: *id005
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id005
+                                  enum: *id006
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5532,6 +5573,10 @@ spec:
                                       maxLength: 256
                                       pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                     maxItems: 16
+                                  credentials:
+                                    description: See spec.
+                                    type: string
+                                    enum: *id004
                                   example:
                                     description: See spec.
                                     type: string
@@ -5592,12 +5637,12 @@ spec:
                               objective:
                                 description: See spec.
                                 type: object
-                                required: *id004
+                                required: *id005
                                 properties:
                                   goal:
                                     description: See spec.
                                     type: string
-                                    enum: *id005
+                                    enum: *id006
                                   errorCap:
                                     description: See spec.
                                     type: string
@@ -6105,10 +6150,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id008
+                  required: &id009
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id008
+                x-kubernetes-list-map-keys: *id009
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

@@ -208,6 +208,7 @@ RELAYED = server(
             "path": "/predict",
             "serverPath": "/v2/predict",
             "otherPaths": ["/feedback"],
+            "credentials": "Caller",
             "example": "{}",
             "timeoutSeconds": 30,
             "id": "id",

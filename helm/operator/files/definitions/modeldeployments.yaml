@@ -232,6 +232,13 @@ spec:
                           maxLength: 256
                           pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                         maxItems: 16
+                      credentials:
+                        description: 'With `Caller`, only test requests use `secretName`. Default: `Secret`,
+                          for every caller.'
+                        type: string
+                        enum:
+                        - Caller
+                        - Secret
                       example:
                         description: JSON body of a test request, which a revision must answer before
                           it gets traffic.
@@ -2730,6 +2737,12 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: &id004
+                            - Caller
+                            - Secret
                           example:
                             description: See spec.
                             type: string
@@ -2790,13 +2803,13 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: &id004
+                        required: &id005
                         - goal
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: &id005
+                            enum: &id006
                             - detect
                             - classify
                             - score
@@ -2922,6 +2935,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -2982,12 +2999,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3110,6 +3127,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3170,12 +3191,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3297,6 +3318,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3357,12 +3382,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3484,6 +3509,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3544,12 +3573,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3671,6 +3700,10 @@ spec:
                               maxLength: 256
                               pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                             maxItems: 16
+                          credentials:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           example:
                             description: See spec.
                             type: string
@@ -3731,12 +3764,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id004
+                        required: *id005
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id005
+                            enum: *id006
                           errorCap:
                             description: See spec.
                             type: string
@@ -3847,10 +3880,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id006
+                  required: &id007
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id006
+                x-kubernetes-list-map-keys: *id007
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -4571,10 +4604,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id007
+                  required: &id008
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -4740,6 +4773,10 @@ spec:
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                   maxItems: 16
+                                credentials:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 example:
                                   description: See spec.
                                   type: string
@@ -4800,12 +4837,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id004
+                              required: *id005
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id005
+                                  enum: *id006
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -4987,6 +5024,10 @@ spec:
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                   maxItems: 16
+                                credentials:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 example:
                                   description: See spec.
                                   type: string
@@ -5047,12 +5088,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id004
+                              required: *id005
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id005
+                                  enum: *id006
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5534,6 +5575,10 @@ spec:
                                       maxLength: 256
                                       pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                                     maxItems: 16
+                                  credentials:
+                                    description: See spec.
+                                    type: string
+                                    enum: *id004
                                   example:
                                     description: See spec.
                                     type: string
@@ -5594,12 +5639,12 @@ spec:
                               objective:
                                 description: See spec.
                                 type: object
-                                required: *id004
+                                required: *id005
                                 properties:
                                   goal:
                                     description: See spec.
                                     type: string
-                                    enum: *id005
+                                    enum: *id006
                                   errorCap:
                                     description: See spec.
                                     type: string
@@ -6107,10 +6152,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id008
+                  required: &id009
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id008
+                x-kubernetes-list-map-keys: *id009
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

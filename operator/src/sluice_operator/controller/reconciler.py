@@ -51,7 +51,7 @@ from sluice_operator.controller.reconcile_result import (
 )
 from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.controller.restore import restore_registry, restore_state
-from sluice_operator.controller.server_limits import describe_limits
+from sluice_operator.controller.server_limits import describe_exposure, describe_limits
 from sluice_operator.controller.sign_off import read_sign_off
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
 from sluice_operator.controller.urgent import UrgentPasses
@@ -279,6 +279,7 @@ class Reconciler:
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
         reports += deps.recording.observe(key, spec.recording, find_maturity(spec))
         reports += describe_limits(spec.model.server)
+        reports += describe_exposure(spec, state.status)
         state.external = ExternalStatus(
             conditions=conditions + reports,
             governance=governed.status,

@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 
 from sluice_core.api.server import Server
+from sluice_core.api.v1alpha1 import Spec
 
 from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.status import Status
 
-CHECKS_LIMITED = "ChecksLimited"
+CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
 
 
 def describe_limits(server: Server | None) -> tuple[Condition, ...]:
@@ -16,6 +18,20 @@ def describe_limits(server: Server | None) -> tuple[Condition, ...]:
     reason = "Image" if server.image else "Url" if server.url else "LogOnly"
     message = "; ".join(_list_unchecked(server))
     return (Condition(type=CHECKS_LIMITED, status=True, reason=reason, message=message),)
+
+
+def describe_exposure(spec: Spec, status: Status) -> tuple[Condition, ...]:
+    """Return a condition if callers without credentials get those of a revision's Secret."""
+    servers = (one.server for one in (status.stable, status.candidate) if one and one.server)
+    server = next((one for one in servers if one.signs_in_callers), None)
+    if server is None or (spec.access and not spec.access.anonymous):
+        return ()
+    message = (
+        f"Every caller reaches {server.url} with the credentials in the Secret"
+        f" {server.secret_name}. Require a token in spec.access, or set"
+        f" model.request.credentials: Caller for version {server.version}"
+    )
+    return (Condition(type=SERVER_OPEN, status=True, reason="SharedSecret", message=message),)
 
 
 def _list_unchecked(server: Server) -> Iterator[str]:

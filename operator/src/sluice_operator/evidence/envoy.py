@@ -51,6 +51,8 @@ LAUNCH = "cluster_manager.cds.version_text"
 EXISTS, TOTAL, BAD = "upstream_rq_total", "upstream_rq_completed", "upstream_rq_5xx"
 TIME, TIMED_OUT = "upstream_rq_time", "upstream_rq_timeout"
 REJECTED, SUCCEEDED = "upstream_rq_4xx", "upstream_rq_2xx"
+NOT_BEGUN, BROKEN = "upstream_rq_per_try_timeout", "upstream_cx_protocol_error"
+"""A relay's timeouts, and the streams that it has marked as failed after a successful status."""
 OUTAGE_REFRESH_SECONDS = 1.0
 _READ_ERRORS = (httpx.HTTPError, ValueError, TypeError, KeyError, AttributeError)
 NOTHING = Arm(total=0, bad=0)
@@ -140,6 +142,7 @@ class EnvoyEvidence:
 
     def _stats(self) -> EnvoyStats:
         names = f"{EXISTS}|{TOTAL}|{SUCCEEDED}|{REJECTED}|{BAD}|{TIME}|{TIMED_OUT}"
+        names += f"|{NOT_BEGUN}|{BROKEN}"
         wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({names})$"
         form = {"filter": wanted, "format": "json", "histogram_buckets": "cumulative"}
         answer = self._client.get("/stats", params=form)
@@ -183,7 +186,8 @@ def _count_requests(stats: Mapping[str, Any], revision: str) -> RequestCounts:
     )
     if not succeeded and not rejected:
         return RequestCounts(stats.get(f"cluster.{revision}.{TOTAL}", 0), 0, failed)
-    return RequestCounts(succeeded + rejected + failed, rejected, failed)
+    broken = min(succeeded, stats.get(f"cluster.{revision}.{BROKEN}", 0))
+    return RequestCounts(succeeded + rejected + failed, rejected, failed + broken)
 
 
 def parse_stats(answer: Mapping[str, Any]) -> EnvoyStats:
@@ -262,7 +266,8 @@ def count_slow_requests(
 
     def slow(revision: str) -> tuple[int, tuple[int, ...]]:
         buckets = stats.buckets.get(f"cluster.{revision}.{TIME}", dict.fromkeys(edges, 0))
-        total = max(buckets.values()) + stats.values.get(f"cluster.{revision}.{TIMED_OUT}", 0)
+        late = (stats.values.get(f"cluster.{revision}.{one}", 0) for one in (TIMED_OUT, NOT_BEGUN))
+        total = max(buckets.values()) + sum(late)
         return total, tuple(total - buckets[edge] for edge in edges)
 
     known = {name: slow(name) for name in revisions}

@@ -6,14 +6,14 @@ routes of all deployments if one expression is too long.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from sluice_core.api.server import BASE_PATH, ServerRequest
 from sluice_core.types import DesiredTraffic, Routes
 
-from sluice_operator.gateway.envoy_api import Json, build_typed
-from sluice_operator.gateway.fallback import format_cluster_name
+from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
+from sluice_operator.gateway.fallback import FALLBACK_HEADER, format_cluster_name
 from sluice_operator.gateway.preview import SERVER_FILTER, PreviewSettings
 from sluice_operator.gateway.revision_routes import (
     MIRROR_HEADER,
@@ -24,6 +24,11 @@ OTHER_ROUTE = "other"
 """The name of the routes for requests that are not predictions."""
 TIMEOUT_MARGIN_SECONDS = 1
 """The relay times out first, so that it can report the cause."""
+IDLE_TIMEOUT = "3600s"
+"""The longest pause within a stream. Its whole duration has no limit."""
+_AT_ROOT = build_header("x-sluice-root", "1")
+"""Keeps the relay from adding the prefix to redirects and cookies."""
+_UNRECORDED = build_header(FALLBACK_HEADER, "preview")
 _IS_POST = {"name": ":method", "string_match": {"exact": "POST"}}
 _ADAPTER = {
     SERVER_FILTER: build_typed(
@@ -41,13 +46,18 @@ class ServerPaths:
     serving: str
     """The revision for all other paths: stable, unless the candidate has all traffic."""
     timeout_seconds: int
+    is_transparent: bool = False
+    """Whether all paths are open and no Secret is added, so the server alone admits callers."""
 
 
 def find_paths(desired: DesiredTraffic, routes: Routes) -> ServerPaths | None:
     """Return the paths that match the routes being written, or None for a package."""
     servers = {one.name: one.server for one in desired.revisions if one.server}
     requests = {name: one.request or ServerRequest() for name, one in servers.items()}
-    return _choose_paths(requests, routes)
+    paths = _choose_paths(requests, routes)
+    if paths is None or any(one.signs_in_callers for one in servers.values()):
+        return paths
+    return replace(paths, is_transparent="/" in requests[paths.serving].other_paths)
 
 
 def read_paths(status: Mapping[str, Any], routes: Routes) -> ServerPaths | None:
@@ -79,6 +89,8 @@ class ServerRoutes:
     testers: PreviewSettings | None
     filters: Json
     """The settings of the scripts that run only for predictions."""
+    unjudged: tuple[list[Json], ...] = ()
+    """Stable serves the predictions that match one of these lists of headers, without a record."""
 
     def build_for_prefix(self) -> list[Json]:
         """Build the routes below `BASE_PATH`."""
@@ -89,7 +101,9 @@ class ServerRoutes:
         """Build the routes for requests that have these headers instead of the prefix."""
         match = {"prefix": "/", "headers": list(headers)}
         others = self.build_others(match, prefix_rewrite=f"{self._base}/")
-        return [*self._build_predictions("", *headers), *others]
+        return [
+            _add_header(one, _AT_ROOT) for one in (*self._build_predictions("", *headers), *others)
+        ]
 
     def build_others(self, match: Json, **options: str) -> list[Json]:
         """Build the route for requests that are neither split, mirrored nor counted."""
@@ -99,7 +113,7 @@ class ServerRoutes:
         rule = {
             "name": OTHER_ROUTE,
             "match": match,
-            "route": {"cluster": cluster, "timeout": self._timeout, **options},
+            "route": {"cluster": cluster, **self._timeouts, **options},
             "typed_per_filter_config": _ADAPTER,
         }
         return [rule | _REMOVED]
@@ -109,8 +123,16 @@ class ServerRoutes:
         return BASE_PATH.format(deployment=self.deployment)
 
     @property
-    def _timeout(self) -> str:
-        return f"{self.paths.timeout_seconds}s"
+    def _timeouts(self) -> Json:
+        """Unlike the timeout of a route, that of a try ends when the response begins."""
+        first_byte = {"per_try_timeout": f"{self.paths.timeout_seconds}s"}
+        return {"timeout": "0s", "idle_timeout": IDLE_TIMEOUT, "retry_policy": first_byte}
+
+    def _limit_copies(self, rule: Json) -> None:
+        """A copy inherits only the route's timeout, and must not wait forever for a relay."""
+        limit = build_header("x-envoy-upstream-rq-timeout-ms", f"{self.paths.timeout_seconds}000")
+        for policy in rule.get("route", {}).get("request_mirror_policies", ()):
+            policy["request_headers_mutations"].append({"append": limit})
 
     def _build_predictions(self, prefix: str, *headers: Json) -> Iterator[Json]:
         """Accept the path with and without a trailing slash, or a server would redirect one."""
@@ -120,11 +142,21 @@ class ServerRoutes:
             name: one | {"filter_context": one["filter_context"] | context}
             for name, one in self.filters.items()
         }
-        options = {"timeout": self._timeout, "prefix_rewrite": target}
+        options = {**self._timeouts, "prefix_rewrite": target}
         bare = prefix + self.paths.predictions.removesuffix("/")
         for path in filter(None, (bare, f"{bare}/")):
+            for more in self.unjudged:
+                match = {"path": path, "headers": [_IS_POST, *headers, *more]}
+                for rule in self.build_others(match, prefix_rewrite=target):
+                    yield _add_header(rule, _UNRECORDED)
             match = {"path": path, "headers": [_IS_POST, *headers]}
             rules = build_revision_routes(
                 self.deployment, match, self.routes, self.testers, options
             )
-            yield from (rule | _REMOVED | {"typed_per_filter_config": filters} for rule in rules)
+            for rule in rules:
+                self._limit_copies(rule)
+                yield rule | _REMOVED | {"typed_per_filter_config": filters}
+
+
+def _add_header(rule: Json, header: Json) -> Json:
+    return rule | {"request_headers_to_add": [*rule.get("request_headers_to_add", ()), header]}

@@ -106,8 +106,14 @@ def build_upstream_host(deployment: str, domains: list[str], rules: list[Json]) 
         "domains": domains,
         "retry_policy": _RETRY_POLICY,
         "response_headers_to_add": [_SERVICE_TIME],
-        "routes": [rule | {"name": deployment} for rule in (_NO_GRPC, *rules)],
+        "routes": [_keep_retries(rule) | {"name": deployment} for rule in (_NO_GRPC, *rules)],
     }
+
+
+def _keep_retries(rule: Json) -> Json:
+    """The retry policy of a route replaces that of its host."""
+    own = rule.get("route", {}).get("retry_policy")
+    return rule | {"route": rule["route"] | {"retry_policy": _RETRY_POLICY | own}} if own else rule
 
 
 def _name_large(revision: str) -> str:

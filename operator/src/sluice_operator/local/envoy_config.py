@@ -41,6 +41,8 @@ MAX_CONNECTIONS = 100_000
 ADMIN_PATHS = r"/(ready|config_dump|stats|stats/prometheus)(\?.*)?"
 """Only read-only paths, because any web page in the user's browser can post to a local port."""
 LOCAL_ORIGIN = r"https?://(([a-z0-9-]+\.)?localhost|127\.0\.0\.1|\[::1\])(:\d+)?"
+FIXED_HOST = r"(([a-z0-9-]+\.)?localhost|[0-9.]+|\[[0-9a-f:]+\])(:\d+)?"
+"""The host names that DNS rebinding cannot use."""
 FOREIGN_PAGE = "web pages of other sites can use only deployments that require a token"
 UNKNOWN_MODEL = (
     "no model with this name is served here; deploy one with `sluice apply`, or wait a moment after"
@@ -55,6 +57,7 @@ _VERDICT_ROUTE: Json = {
     "match": {"path_separated_prefix": "/v1/verdicts"},
     "route": {"cluster": VERDICT_CLUSTER},
 }
+_OR_MISSING = {"treat_missing_header_as_empty": True}
 _WATCHDOG = {"miss_timeout": "10s", "megamiss_timeout": "20s"}
 """By default, each thread wakes ten times per second, for counters that nothing reads."""
 
@@ -74,6 +77,11 @@ class GatewaySettings:
     """Filled in by the engine while testers may reach the candidate."""
     paths: ServerPaths | None = None
     """Filled in by the engine while the requests go to the user's own servers."""
+
+    @property
+    def needs_token(self) -> bool:
+        """Whether the gateway authenticates every client."""
+        return bool(self.access and not self.access.anonymous)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,6 +157,7 @@ def build_routes(
 ) -> Json:
     """Build the route table, with error responses for requests that no revision can serve."""
     protected: list[Json] = []
+    transparent: list[Json] = []
     unprotected: list[Json] = []
     own_hosts: list[Json] = []
     for name in sorted(deployments):
@@ -157,11 +166,16 @@ def build_routes(
             [access.protect_route(rule, name, own.access) for rule in rules]
             for rules in _build_deployment_routes(name, deployments[name], own)
         )
-        needs_token = own.access and not own.access.anonymous
-        (protected if needs_token else unprotected).extend(by_path)
+        if own.needs_token:
+            group, guards = protected, []
+        elif own.paths and own.paths.is_transparent:
+            group, guards = transparent, _refuse_rebound_pages()
+        else:
+            group, guards = unprotected, _refuse_foreign_pages()
+        group.extend(by_path)
         if by_host:
             domains = [f"{name}.localhost", f"{name}.localhost:*"]
-            rules = by_host if needs_token else [*_refuse_foreign_pages(), *by_host]
+            rules = [*guards, *by_host]
             own_hosts.append({"name": domains[0], "domains": domains, "routes": rules})
     any_model = {"safe_regex": {"regex": f"/v2/models/.+|{KSERVE_PATH}"}}
     unknown = (
@@ -170,7 +184,8 @@ def build_routes(
     )
     labels = [_label_route(f"/v1/{one}") for one in ("labels", "events", "logs") if has_labels]
     labels += [_VERDICT_ROUTE] if has_labels else []
-    rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
+    guarded = [*_refuse_rebound_pages(), *transparent] if transparent else []
+    rules = [*labels, *protected, *guarded, *_refuse_foreign_pages(), *unprotected, *unknown]
     host = {"name": ROUTE_TABLE, "domains": ["*"], "routes": rules}
     table = {
         "@type": "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
@@ -202,20 +217,33 @@ def _refuse_foreign_pages() -> list[Json]:
     Browsers send `Origin` with every POST, also after DNS rebinding. Pages on this machine are
     allowed, and so are pages behind the same TLS proxy, because rebinding cannot forge HTTPS.
     """
+    return list(map(_refuse_page, _match_foreign_pages()))
 
-    def differs(name: str, regex: str) -> Json:
-        matcher = {"safe_regex": {"regex": regex}}
-        return {"name": name, "string_match": matcher, "invert_match": True}
 
-    cross_site = differs("sec-fetch-site", "same-origin") | {"treat_missing_header_as_empty": True}
+def _refuse_rebound_pages() -> list[Json]:
+    """Reject only the pages that may have evaded a server's CORS policy by DNS rebinding."""
+    return [_refuse_page([*_match_foreign_pages()[0], _differs(":authority", FIXED_HOST)])]
+
+
+def _match_foreign_pages() -> list[list[Json]]:
+    cross_site = _differs("sec-fetch-site", "same-origin") | _OR_MISSING
+    foreign = _differs("origin", LOCAL_ORIGIN)
+    return [[foreign, _differs("origin", "https://.*")], [foreign, cross_site]]
+
+
+def _match_foreign_forms() -> tuple[list[Json], ...]:
+    """Match what any page can post. For JSON, a browser first needs the server's permission."""
+    is_form = _differs("content-type", r"application/([a-z.-]+\+)?json(;[ -+.-~-]*)?") | _OR_MISSING
+    return tuple([*one, is_form] for one in _match_foreign_pages())
+
+
+def _differs(name: str, regex: str) -> Json:
+    return {"name": name, "string_match": {"safe_regex": {"regex": regex}}, "invert_match": True}
+
+
+def _refuse_page(headers: list[Json]) -> Json:
     refusal = {"status": int(HTTPStatus.FORBIDDEN), "body": {"inline_string": FOREIGN_PAGE}}
-    return [
-        {
-            "match": {"prefix": "/", "headers": [differs("origin", LOCAL_ORIGIN), also]},
-            "direct_response": refusal,
-        }
-        for also in (differs("origin", "https://.*"), cross_site)
-    ]
+    return {"match": {"prefix": "/", "headers": headers}, "direct_response": refusal}
 
 
 def _build_deployment_routes(
@@ -234,8 +262,14 @@ def _build_deployment_routes(
             for match in matches
             for rule in build_revision_routes(deployment, match, routes, testers)
         ], []
+    admits_pages = settings.paths.is_transparent and not settings.needs_token
     server = ServerRoutes(
-        deployment=deployment, paths=settings.paths, routes=routes, testers=testers, filters=configs
+        deployment=deployment,
+        paths=settings.paths,
+        routes=routes,
+        testers=testers,
+        filters=configs,
+        unjudged=_match_foreign_forms() if admits_pages else (),
     )
     by_prefix = server.build_for_prefix()
     to_relay = [rule for match in matches for rule in server.build_others(match)]

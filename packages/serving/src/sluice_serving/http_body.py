@@ -48,7 +48,7 @@ async def read_body(receive: Receive, headers: Mapping[str, str], most: int, sha
         raise BodyTooLargeError(most)
     parts, length = [], 0
     while True:
-        message = await (_receive_in_time(receive) if length > MAX_SMALL_BYTES else receive())
+        message = await (receive_in_time(receive) if length > MAX_SMALL_BYTES else receive())
         if message["type"] == "http.disconnect":
             raise DisconnectedError
         parts.append(message.get("body", b""))
@@ -61,7 +61,7 @@ async def read_body(receive: Receive, headers: Mapping[str, str], most: int, sha
             return b"".join(parts)
 
 
-async def _receive_in_time(receive: Receive) -> Message:
+async def receive_in_time(receive: Receive) -> Message:
     """Limit the wait, because a stalled upload holds memory that other requests need."""
     try:
         async with asyncio.timeout(STALL_SECONDS):

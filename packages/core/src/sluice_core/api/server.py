@@ -1,5 +1,6 @@
 """A model that runs in a server of its own, instead of being a package."""
 
+import operator
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Any
@@ -26,6 +27,13 @@ _VERSION = r"^[A-Za-z0-9][A-Za-z0-9._+-]*$"
 UrlPath = Annotated[str, Field(max_length=256, pattern=f"^{_PATH}$")]
 
 
+class Credentials(StrEnum):
+    """Whose credentials the server receives with a caller's request."""
+
+    CALLER = "Caller"
+    SECRET = "Secret"  # noqa: S105 - the kind of object
+
+
 class ServerRequest(ApiModel):
     """The requests that ask the server for predictions."""
 
@@ -37,6 +45,10 @@ class ServerRequest(ApiModel):
     """Prefixes of other paths on which callers may use any method, instead of only reading. The
     stable revision serves all other paths.
     """
+    credentials: Annotated[Credentials | None, Field(exclude_if=operator.not_)] = Field(
+        default=None, repr=False
+    )
+    """With `Caller`, only test requests use `secretName`. Default: `Secret`, for every caller."""
     example: Annotated[str, Field(min_length=1, max_length=MAX_EXAMPLE_LENGTH)] | None = None
     """JSON body of a test request, which a revision must answer before it gets traffic."""
     rows: Expression | None = None
@@ -162,6 +174,12 @@ class Server(ApiModel):
     def is_relayed(self) -> bool:
         """Whether Sluice forwards requests to the server. Otherwise it only receives logs."""
         return bool(self.url or self.image)
+
+    @property
+    def signs_in_callers(self) -> bool:
+        """Whether every forwarded request gets the credentials of the Secret."""
+        has_own = self.request and self.request.credentials is Credentials.CALLER
+        return bool(self.url and self.secret_name and not has_own)
 
 
 def get_model_uri(model: Mapping[str, Any]) -> str:

@@ -21,6 +21,8 @@ _LAST_DATA = struct.Struct("52xI")
 """Milliseconds since data last arrived. Source: `tcpi_last_data_recv` in Linux's `tcp_info`."""
 _COARSE_CLOCK = 6
 _KERNEL_TICK = time.clock_getres(_COARSE_CLOCK) if sys.platform == "linux" else 0.0
+TRANSPORT = "transport"
+"""The key of the connection in the `state` of a request."""
 
 
 class JoiningProtocol(HttpProtocol):
@@ -30,6 +32,7 @@ class JoiningProtocol(HttpProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(cast("asyncio.Transport", _JoiningTransport(transport, self.loop)))
         self._socket = transport.get_extra_info("socket")
+        self.app_state = {TRANSPORT: self.transport}
 
     @override
     def data_received(self, data: bytes) -> None:

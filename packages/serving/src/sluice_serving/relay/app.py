@@ -3,6 +3,7 @@
 import asyncio
 import re
 import time
+from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import lru_cache, partial
@@ -27,9 +28,17 @@ from sluice_serving.interpreter import release_memory
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import check_request_id
+from sluice_serving.relay.links import LINK_HEADERS
 from sluice_serving.relay.model import REJECTIONS, RESPONSES, SUCCESSES, RelayedModel
 from sluice_serving.relay.service import RelayService
-from sluice_serving.relay.upstream import Headers, Reply, UpstreamError
+from sluice_serving.relay.streams import (
+    SILENCE_SECONDS,
+    Caller,
+    JudgedTransfer,
+    Transfer,
+    is_streamed,
+)
+from sluice_serving.relay.upstream import WITHOUT_BODY, Headers, Reply, Upload, UpstreamError
 from sluice_serving.request_id import (
     MIRROR_HEADER,
     REQUEST_ID_HEADER,
@@ -43,6 +52,10 @@ STATUS_HEADER = b"x-sluice-status"
 """The server's status in a response that gates must count as failed. The gateway restores it."""
 PROBLEM_HEADER = b"x-sluice-problem"
 ID_HEADER = b"x-sluice-request-id"
+ROOT_HEADER = "x-sluice-root"
+"""Set by the gateway if the caller's base URL has no path."""
+COPY_GRACE_SECONDS = 0.25
+"""A mirrored stream has no caller to end it. It is left this long after the timeout."""
 COPY_WAIT_SECONDS = 1.0
 """How long a mirrored body waits for memory. Meanwhile, Envoy holds up the user's request."""
 _OWN = (b"x-sluice-", b"x-envoy-", b"x-seldon-", b"seldon-")
@@ -52,9 +65,8 @@ _HOP_BY_HOP = frozenset(
 )
 """Source: RFC 9110, section 7.6.1. The relay itself handles the last two."""
 _READ = frozenset({b"content-length", b"origin", b"x-request-id"})
-_READING, _WRITING = {"GET", "HEAD", "OPTIONS"}, {"POST", "PUT", "PATCH", "DELETE"}
+_READING, _REFUSED = {"GET", "HEAD", "OPTIONS"}, {"TRACE", "TRACK", "CONNECT"}
 _PARENT = re.compile(rb"[/\\]\.\.([/\\;?#\s\0]|$)")
-_WITHOUT_BODY = frozenset({204, 304})
 _TEMPLATE = "/v2/models/{model_name}/server"
 _REQUESTS = MemoryBudget(64 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
 
@@ -86,7 +98,9 @@ class RelayApp(ModelApp):
             return
         with Share(_REQUESTS) as received, Share(RESPONSES) as returned:
             try:
-                reply = await self._answer(scope, receive, path or b"/", received, returned)
+                reply = await self._answer(
+                    Caller(scope, receive, send), path or b"/", received, returned
+                )
             except DisconnectedError:
                 return
             except RejectedRequestError as error:
@@ -95,7 +109,10 @@ class RelayApp(ModelApp):
                 reply = _build_error(error.status, str(error))
             except UpstreamError as error:
                 reply = _describe_failure(error)
-            await _send_reply(send, reply, is_head=scope["method"] == "HEAD")
+            if isinstance(reply, Reply):
+                await _send_reply(send, reply, is_head=scope["method"] == "HEAD")
+                return
+        await reply  # a stream must not hold the memory that other requests wait for
 
     @override
     async def export_metrics(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -103,9 +120,10 @@ class RelayApp(ModelApp):
         await super().export_metrics(scope, receive, send)
 
     async def _answer(
-        self, scope: Scope, receive: Receive, path: bytes, received: Share, returned: Share
-    ) -> Reply:
-        model, method = self._model, scope["method"]
+        self, caller: Caller, path: bytes, received: Share, returned: Share
+    ) -> Reply | Awaitable[None]:
+        """Return a complete response, or the work that sends a streamed one."""
+        model, scope = self._model, caller.scope
         if (relay := model.relay) is None:
             raise HttpError(HTTPStatus.SERVICE_UNAVAILABLE, f"Model {model.name} is not ready yet")
         own = {
@@ -123,38 +141,55 @@ class RelayApp(ModelApp):
         if origin := own.get("x-sluice-origin"):
             headers.append((b"origin", origin.encode("latin-1")))
         query = scope["query_string"] and b"?" + scope["query_string"]
+        if scope["method"] != "POST" or path != self._path:
+            self._check_other_path(scope["method"], path)
+            length = int(own.get("content-length", 0))
+            sent = (
+                Upload(length, caller.read_parts())
+                if length > MAX_SMALL_BYTES
+                else await read_body(caller.receive, own, relay.limit, received)
+            )
+            return await self._pass_through(caller, own, path + query, headers, sent, returned)
         try:
-            body = await read_body(receive, own, relay.limit, received)
+            body = await read_body(caller.receive, own, relay.limit, received)
         except HttpError as error:
             if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
                 problem = "has too many large requests in progress"
                 relay.problems.count_failure(UpstreamError(problem, code="UpstreamBacklog"))
                 relay.count(Outcome.FAILED, 0)
             raise
-        if method == "POST" and path == self._path:
-            return await self._predict(relay, own, query, headers, body, returned)
-        self._check_other_path(method, path)
-        seconds = self._request.timeout_seconds
-        reply = await model.upstream.send(method, path + query, headers, body, seconds, returned)
-        length = [one for one in reply.headers if one[0] == b"content-length" and method == "HEAD"]
-        kept = [
-            (name, self._relocate(value, path + query) if name == b"location" else value)
-            for name, value in _keep_end_to_end(reply.headers)
-        ]
-        return Reply(reply.status, kept + length, reply.body)
+        return await self._predict(caller, relay, own, query, headers, body, returned)
 
-    def _relocate(self, location: bytes, requested: bytes) -> bytes:
-        """Keep the client on the gateway, unless a redirect to HTTPS would then be a loop."""
-        target = self._model.upstream.find_target(location)
-        if target is None or (target == requested and location.startswith(b"https:")):
-            return location
-        return self._base + target
+    async def _pass_through(
+        self,
+        caller: Caller,
+        own: dict[str, str],
+        target: bytes,
+        headers: Headers,
+        body: bytes | Upload,
+        share: Share,
+    ) -> Reply | Awaitable[None]:
+        upstream, method = self._model.upstream, caller.scope["method"]
+        seconds = self._request.timeout_seconds
+        sending = upstream.send(method, target, headers, body, seconds, share, lambda *_: True)
+        sent: Reply = await (sending if isinstance(body, Upload) else caller.attend(sending))
+        reply = sent._replace(headers=_keep_end_to_end(sent.headers))
+        if reply.status not in WITHOUT_BODY:
+            reply.headers.extend(one for one in sent.headers if one[0] == b"content-length")
+        self._model.links.adapt(reply.headers, self._get_prefix(own), target, is_prediction=False)
+        if reply.stream is None:
+            return reply
+        reply.stream.set_timeout(time.monotonic(), SILENCE_SECONDS)
+        return Transfer(reply, caller).send()
+
+    def _get_prefix(self, own: dict[str, str]) -> bytes:
+        return b"" if ROOT_HEADER in own else self._base
 
     def _check_other_path(self, method: str, path: bytes) -> None:
         """Also reject the spellings of `..` that a server or its proxies may decode."""
         if _PARENT.search(unquote_to_bytes(unquote_to_bytes(unquote_to_bytes(path)))):
             raise HttpError(HTTPStatus.BAD_REQUEST, "the path must not contain `..`")
-        is_writable = method in _WRITING and (path + b"/").startswith(self._writable)
+        is_writable = method not in _REFUSED and (path + b"/").startswith(self._writable)
         if method not in _READING and not is_writable:
             raise HttpError(
                 HTTPStatus.METHOD_NOT_ALLOWED,
@@ -164,32 +199,76 @@ class RelayApp(ModelApp):
 
     async def _predict(
         self,
+        caller: Caller,
         relay: RelayService,
         own: dict[str, str],
         query: bytes,
         headers: Headers,
         body: bytes,
         share: Share,
-    ) -> Reply:
+    ) -> Reply | Awaitable[None]:
         identity = identify_request(None, own)
         check_request_id(identity.request_id, REQUEST_ID_HEADER)
-        began, status = self._metrics.begin_request("POST"), 500
+        began = self._metrics.begin_request("POST")
         try:
             reply, failure = await self._forward(relay, identity, query, headers, body, share)
-            status = reply.status
-        finally:
-            self._metrics.end_request("POST", _TEMPLATE, status, began)
-            outcome = None if identity.fallback else _find_outcome(status)
-            self._model.backlog.add(partial(relay.count, outcome, time.perf_counter() - began))
-        if failure and not identity.fallback:
-            relay.problems.count_failure(failure)
+        except BaseException:
+            self._count(relay, identity, HTTPStatus.INTERNAL_SERVER_ERROR.value, None, began)
+            raise
         if self._is_traced:
             describe_prediction(self._model, own, None if failure else identity.request_id)
         request_id = encode_header(identity.request_id).encode()
-        if b"x-request-id" not in dict(reply.headers):
+        if not LINK_HEADERS.isdisjoint(named := dict(reply.headers)):
+            prefix, target = self._get_prefix(own), self._model.server_path
+            self._model.links.adapt(reply.headers, prefix, target, is_prediction=True)
+        if b"x-request-id" not in named:
             reply.headers.append((b"x-request-id", request_id))
         reply.headers.append((ID_HEADER, request_id))
+        if reply.stream:
+            small = body if len(body) <= MAX_SMALL_BYTES else b""
+            return self._stream(caller, relay, identity, small, reply, began)
+        self._count(relay, identity, reply.status, failure, began)
         return reply
+
+    async def _stream(
+        self,
+        caller: Caller,
+        relay: RelayService,
+        identity: RequestIdentity,
+        body: bytes,
+        reply: Reply,
+        began: float,
+    ) -> None:
+        """Send a stream, and count it with the time until its first part."""
+        transfer = JudgedTransfer(reply, caller, is_copy=identity.mirrored)
+        left = began + self._request.timeout_seconds + COPY_GRACE_SECONDS - time.perf_counter()
+        try:
+            await transfer.send(left if identity.mirrored else None)
+        finally:
+            failure = transfer.failure
+            status = failure.status if failure else reply.status
+            self._count(relay, identity, status, failure, began, transfer.first_at)
+        end = "failed" if failure else "complete" if transfer.is_complete else "abandoned"
+        relay.problems.count_stream(end)
+        if end == "complete" and transfer.body:
+            whole = Reply(reply.status, reply.headers, bytes(transfer.body))
+            await self._record(relay, identity, dict(caller.scope["headers"]), body, whole)
+
+    def _count(
+        self,
+        relay: RelayService,
+        identity: RequestIdentity,
+        status: int,
+        failure: UpstreamError | None,
+        began: float,
+        answered: float | None = None,
+    ) -> None:
+        self._metrics.end_request("POST", _TEMPLATE, status, began)
+        outcome = None if identity.fallback else _find_outcome(status)
+        seconds = (answered or time.perf_counter()) - began
+        self._model.backlog.add(partial(relay.count, outcome, seconds))
+        if failure and not identity.fallback:
+            relay.problems.count_failure(failure)
 
     async def _forward(
         self,
@@ -206,10 +285,18 @@ class RelayApp(ModelApp):
             headers = [(k, _keep_readable(v) if k == b"accept-encoding" else v) for k, v in headers]
         try:
             seconds, target = self._find_timeout(identity), model.server_path + query
-            sent = await model.upstream.send("POST", target, headers, body, seconds, share)
+            sent = await model.upstream.send(
+                "POST", target, headers, body, seconds, share, partial(is_streamed, query, body)
+            )
         except UpstreamError as error:
             return _describe_failure(error), error.with_traceback(None)
-        reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body)
+        reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body, sent.stream)
+        if reply.stream:
+            if self._request.id:
+                loop = asyncio.get_running_loop()
+                found = await loop.run_in_executor(self._parsing, relay.find_id, body, named)
+                identity.request_id = found or identity.request_id
+            return reply, None
         if reply.status in SUCCESSES:
             failure = await self._record(relay, identity, named, body, reply)
         else:
@@ -302,8 +389,8 @@ def _describe_failure(error: UpstreamError) -> Reply:
 
 async def _send_reply(send: Send, reply: Reply, *, is_head: bool) -> None:
     """Send a large body in parts, so that it stays in its budget until the client has read it."""
-    status, headers, body = reply
-    if not is_head and status not in _WITHOUT_BODY:
+    status, headers, body, _ = reply
+    if not is_head and status not in WITHOUT_BODY:
         headers.append((b"content-length", b"%d" % len(body)))
     await send({"type": "http.response.start", "status": status, "headers": headers})
     for end in range(MAX_SMALL_BYTES, (len(body) or 1) + MAX_SMALL_BYTES, MAX_SMALL_BYTES):

@@ -21,6 +21,7 @@ from sluice_serving.metrics import INTERFACES
 from sluice_serving.relay.backlog import Backlog
 from sluice_serving.relay.bodies import hide_values, parse_document
 from sluice_serving.relay.credentials import Credentials, read_credentials
+from sluice_serving.relay.links import Links
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
 from sluice_serving.response import build_parameters, describe_inputs
@@ -41,6 +42,7 @@ class RelayedModel(ServedModel):
     """A revision that runs in another server. Once ready, it stays so, and failures are counted."""
 
     upstream: Upstream
+    links: Links
 
     def __init__(self, wanted: ModelSettings, folder: Path) -> None:
         """Paths in the settings are relative to `folder`."""
@@ -55,13 +57,15 @@ class RelayedModel(ServedModel):
         self._has_sample = "uri" in given.model_fields_set and bool(given.uri)
         self._secret = folder / given.credentials if given.credentials else None
         self._interface = ""
+        self._signs_in = self.server.request.credentials == "Secret"
 
     @override
     async def load(self, folder: Path) -> None:
         """Read the Secret and the sample in `folder`, and start waiting for the server."""
         try:
             self.settings = load_settings(self._extra, name=self.name, environ=os.environ)
-            self.upstream = Upstream(self.server.url, self._read_credentials())
+            self.upstream = self._build_upstream(self._read_credentials())
+            self.links = Links(self.server.url)
             sample = folder if self._has_sample else None
             self.relay = await asyncio.to_thread(RelayService, self.server, self.settings, sample)
         except (ServingError, PackageError, OSError) as error:
@@ -95,13 +99,14 @@ class RelayedModel(ServedModel):
             self.upstream.close_idle(0)
             await asyncio.to_thread(self.relay.close)
 
-    def describe_status(self, status: int) -> UpstreamError:
+    def describe_status(self, status: int, *, is_test: bool = False) -> UpstreamError:
         """Return the error for a status without predictions. Callers may cause a rejection."""
         problem = f"responded with HTTP {status}"
         if status in REDIRECTS:
             hint = "redirects are not followed, so correct the URL or the path"
             return UpstreamError(problem, hint=hint, code="UpstreamRedirected")
-        if status == HTTPStatus.UNAUTHORIZED and self.upstream.credentials.headers:
+        has_secret = (is_test or self._signs_in) and self.upstream.credentials.headers
+        if status == HTTPStatus.UNAUTHORIZED and has_secret:
             hint = "check the credentials in the Secret"
             return UpstreamError(problem, hint=hint, code="UpstreamFailed")
         if status in REJECTIONS and status != HTTPStatus.TOO_MANY_REQUESTS:
@@ -149,14 +154,15 @@ class RelayedModel(ServedModel):
             self._rotate_credentials(relay)
 
     async def _send_example(self, relay: RelayService, body: bytes) -> dict[str, Any]:
-        headers = [(b"content-type", JSON), (b"accept", b"*/*"), (b"user-agent", b"sluice-relay")]
+        plain = {b"content-type": JSON, b"accept": b"*/*", b"user-agent": b"sluice-relay"}
+        headers = list((plain | self.upstream.credentials.headers).items())
         seconds = self.server.request.timeout_seconds
         with Share(RESPONSES) as share:
             reply = await self.upstream.send(
                 "POST", self.server_path, headers, body, seconds, share
             )
         if reply.status not in SUCCESSES:
-            found = self.describe_status(reply.status)
+            found = self.describe_status(reply.status, is_test=True)
             text = " ".join(reply.body[:MAX_SMALL_BYTES].decode(errors="replace").split())
             text = hide_values(text, parse_document(body, {}))[:MAX_QUOTED_LENGTH]
             problem = f"{found.problem} {text}".strip()
@@ -174,6 +180,9 @@ class RelayedModel(ServedModel):
             return str(error)
         return ""
 
+    def _build_upstream(self, credentials: Credentials) -> Upstream:
+        return Upstream(self.server.url, credentials, signs_in=self._signs_in)
+
     def _read_credentials(self) -> Credentials:
         return read_credentials(self._secret, self.server.url) if self._secret else Credentials()
 
@@ -181,7 +190,7 @@ class RelayedModel(ServedModel):
         """Keep the current credentials if the Secret is invalid, as it is while being rewritten."""
         try:
             if (found := self._read_credentials()) != self.upstream.credentials:
-                old, self.upstream = self.upstream, Upstream(self.server.url, found)
+                old, self.upstream = self.upstream, self._build_upstream(found)
                 seconds = self.server.request.timeout_seconds
                 asyncio.get_running_loop().call_later(seconds, old.close_idle, 0)
         except SettingsError as error:

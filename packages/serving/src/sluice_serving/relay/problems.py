@@ -19,6 +19,7 @@ _CAUSE = (*LABELS, "cause")
 WAITING = Gauge("sluice_relay_waiting", "Time since which the server is unavailable", _CAUSE)
 PROBLEM = Gauge("sluice_relay_problem", "Time of a recent failure of the server", _CAUSE)
 FAILURES = Counter("sluice_relay_failures", "Failed predictions by error code", (*LABELS, "code"))
+STREAMS = Counter("sluice_relay_streams", "Streamed predictions by their end", (*LABELS, "end"))
 UNREADABLE = Counter(
     "sluice_relay_unreadable_requests", "Served requests whose rows or ID were unreadable", LABELS
 )
@@ -50,6 +51,10 @@ class Problems:
         # The mistake of one caller must not hide why the server fails.
         if error.code != "UpstreamRejected" or not self.latest:
             self.report(error)
+
+    def count_stream(self, end: str) -> None:
+        """Count a streamed response that was `complete`, `failed` or `abandoned`."""
+        STREAMS.labels(*self._labels, end).inc()
 
     def report(self, error: UpstreamError) -> None:
         """Publish the cause of a failure."""

@@ -135,6 +135,10 @@ class RelayService:
         identity.request_id = request.request_id or identity.request_id
         return partial(self._record, identity, request, answer, time.time())
 
+    def find_id(self, body: bytes, headers: Mapping[bytes, bytes]) -> str:
+        """Return what `request.id` selects, or an empty string."""
+        return self._read_request(body, headers, self.limit).request_id
+
     def count(self, outcome: Outcome | None, seconds: float) -> None:
         """Count a request. That of a tester or a fallback has no outcome."""
         self._metrics.busy_seconds.inc(seconds)

@@ -17,6 +17,7 @@ class RequestSettings(_Section):
     path: str = "/predict"
     server_path: str = ""
     other_paths: tuple[str, ...] = ()
+    credentials: str = "Secret"
     example: str = ""
     rows: str = ""
     id: str = ""

@@ -5,10 +5,10 @@ General clients add headers, normalize paths, repeat requests and cost more CPU 
 
 import asyncio
 import os
-import re
 import ssl
 import time
 from collections import deque
+from collections.abc import AsyncIterator, Callable
 from http import HTTPStatus
 from typing import NamedTuple, TypeAlias, cast
 from urllib.parse import urlsplit
@@ -27,8 +27,12 @@ IDLE_SECONDS = 0.75
 """Far below the idle timeouts of servers (gunicorn: 2 s), so none closes as a request arrives."""
 CONNECT_SECONDS = 5.0
 MAX_HEAD_BYTES = 64 << 10
+MAX_UNREAD_BYTES = 32 << 10
+"""A stream pauses while its caller is this far behind."""
+WITHOUT_BODY = frozenset({204, 304})
 _STATUSES, _ERRORS = range(200, 600), range(500, 600)
 Headers: TypeAlias = list[tuple[bytes, bytes]]
+IsStream: TypeAlias = Callable[[int, Headers], bool]
 
 
 class UpstreamError(ServingError):
@@ -42,18 +46,27 @@ class UpstreamError(ServingError):
 
 
 class Reply(NamedTuple):
-    """A complete response, whose header names are in lower case."""
+    """A response, whose header names are in lower case."""
 
     status: int
     headers: Headers
     body: bytes
+    stream: "_Connection | None" = None
+    """Has the body instead, as it arrives. Release it in the end."""
+
+
+class Upload(NamedTuple):
+    """A request's body that is forwarded as it arrives."""
+
+    length: int
+    parts: AsyncIterator[bytes]
 
 
 class Upstream:
     """Keeps connections to the server. Use it only from the event loop."""
 
-    def __init__(self, url: str, credentials: Credentials) -> None:
-        """Prepare the client, without connecting.
+    def __init__(self, url: str, credentials: Credentials, *, signs_in: bool = True) -> None:
+        """Prepare the client. With `signs_in`, it adds the credentials to every request.
 
         Raises:
             SettingsError: The URL or the certificates are invalid.
@@ -69,10 +82,8 @@ class Upstream:
         self.answered_at = 0.0
         self._tls = _build_tls(credentials.authority) if self.is_encrypted else None
         self._base = parts.path.rstrip("/").encode()
-        self._own = {b"host": parts.netloc.encode(), **credentials.headers}
+        self._own = {b"host": parts.netloc.encode(), **(credentials.headers if signs_in else {})}
         self._own_lines = b"".join(b"%b: %b\r\n" % pair for pair in self._own.items())
-        own = re.escape(parts.netloc.encode()), re.escape(self._base)
-        self._location = re.compile(rb"(?i:https?://%b)?%b(/(?!/).*)" % own)
         self._limit = read_body_limit()
         self._idle = deque[tuple[float, _Connection]]()
 
@@ -81,40 +92,40 @@ class Upstream:
         method: str,
         target: bytes,
         headers: Headers,
-        body: bytes,
+        body: bytes | Upload,
         seconds: float,
         share: Share,
+        is_stream: IsStream | None = None,
     ) -> Reply:
         """Send a request to a path below the base URL. `share` accounts for a large response.
 
         Raises:
-            UpstreamError: There is no complete response in time.
+            UpstreamError: There is no complete response, or head of a stream, in time.
         """
         lines = [b"%b: %b\r\n" % pair for pair in headers if pair[0] not in self._own]
-        if body or method in {"POST", "PUT", "PATCH"}:
+        if isinstance(body, Upload):
+            lines.append(b"content-length: %d\r\n" % body.length)
+        elif body or method in {"POST", "PUT", "PATCH"}:
             lines.append(b"content-length: %d\r\n" % len(body))
         start = b"%b %b%b HTTP/1.1\r\n" % (method.encode(), self._base, target)
         began = time.monotonic()
         link = self._take_idle(began) or await self._connect(min(seconds, CONNECT_SECONDS))
         link.set_timeout(began, seconds)
         try:
-            link.start(b"".join((start, self._own_lines, *lines, b"\r\n")), body)
+            head = b"".join((start, self._own_lines, *lines, b"\r\n"))
+            if isinstance(body, Upload):
+                link.start(head, b"", is_stream)
+                await link.upload(body)
+            else:
+                link.start(head, body, is_stream)
             reply = await link.read(share)
         except BaseException:
             link.transport.abort()
             raise
         self.answered_at = time.monotonic()
-        # After an exception, uvicorn closes the connection without announcing it.
-        if link.is_reusable and reply.status not in _ERRORS:
-            self._idle.append((self.answered_at, link))
-        else:
-            link.transport.abort()
+        if reply.stream is None:
+            link.release()
         return reply
-
-    def find_target(self, location: bytes) -> bytes | None:
-        """Return the part of a `Location` below the base URL, or None if it leads elsewhere."""
-        found = self._location.fullmatch(location)
-        return found[1] if found else None
 
     async def check_connection(self) -> None:
         """Connect without sending a request.
@@ -138,7 +149,7 @@ class Upstream:
         return None
 
     async def _connect(self, seconds: float) -> "_Connection":
-        link = _Connection(self._limit)
+        link = _Connection(self._limit, self._idle)
         try:
             async with asyncio.timeout(seconds):
                 await link.open(*self._address, self._tls)
@@ -172,14 +183,17 @@ class _Connection(asyncio.Protocol):
     _socket: asyncio.Transport
     """Reading pauses here, because a paused TLS transport loses data when the server closes."""
 
-    def __init__(self, limit: int) -> None:
+    def __init__(self, limit: int, idle: "deque[tuple[float, _Connection]]") -> None:
         self._loop = asyncio.get_running_loop()
         self.is_reusable = False
-        self._limit = limit
+        self._limit, self._idle = limit, idle
         self._timer: asyncio.TimerHandle | None = None
-        self._began = self._seconds = 0.0
+        self._began = self._seconds = self._done_at = 0.0
         self._parser = httptools.HttpResponseParser(self)
         self._is_done, self._is_head = True, False
+        self._is_stream: IsStream | None = None
+        self._is_streaming = self._is_full = False
+        self._unsent = 0
         self._error: UpstreamError | None = None
         self._progress: asyncio.Future[None] = self._loop.create_future()
         self._headers: Headers = []
@@ -194,8 +208,9 @@ class _Connection(asyncio.Protocol):
                 raise ConnectionResetError
             self.transport = secured
 
-    def start(self, head: bytes, body: bytes) -> None:
-        self._is_done = self.is_reusable = False
+    def start(self, head: bytes, body: bytes, is_stream: IsStream | None) -> None:
+        self._headers, self._parts, self._is_stream = [], [], is_stream
+        self._is_done = self.is_reusable = self._is_streaming = False
         self._status = self._size = self._granted = self._overhead = 0
         self._is_head = head.startswith(b"HEAD ")
         if self.transport.is_closing():
@@ -205,20 +220,60 @@ class _Connection(asyncio.Protocol):
         else:
             self.transport.writelines((head, body))
 
+    async def upload(self, body: Upload) -> None:
+        """Send the body, unless the server refuses it first. Each part renews the timeout."""
+        self._unsent = body.length
+        async for part in body.parts:
+            while self._is_full and not self._is_done:
+                await self._wait()
+            if self._is_done or self.transport.is_closing():
+                return
+            self.transport.write(part)
+            self._unsent, self._began = self._unsent - len(part), time.monotonic()
+
     async def read(self, share: Share) -> Reply:
         try:
-            while not self._is_done:
-                self._progress = self._loop.create_future()
-                await self._progress
-                await self._grant(share)
+            while not (self._is_done or self._is_streaming):
+                await self._wait()
+                if self._size - self._granted > MAX_SMALL_BYTES:
+                    await self._grant(share)
+            if self._is_streaming:
+                return Reply(self._status, self._headers, b"", self)
             if self._error:
                 raise self._error
             return Reply(self._status, self._headers, b"".join(self._parts))
         finally:
-            self._headers, self._parts, self._error = [], [], None
+            if not self._is_streaming:
+                self._headers, self._parts, self._error = [], [], None
+
+    async def read_part(self) -> bytes:
+        """Return what has arrived of a stream, or nothing at its end.
+
+        Raises:
+            UpstreamError: The stream broke or timed out.
+        """
+        while not (self._parts or self._is_done):
+            await self._wait()
+        if self._error and not self._parts:
+            raise self._error
+        if self._size > MAX_UNREAD_BYTES and not self._socket.is_closing():
+            self._socket.resume_reading()
+        part, self._parts, self._size = b"".join(self._parts), [], 0
+        return part
+
+    def release(self) -> None:
+        """Keep the connection if its response is complete, and otherwise close it."""
+        if self.is_reusable and not self._parts:
+            self._idle.append((self._done_at, self))
+        else:
+            self.transport.abort()
+
+    def _wait(self) -> asyncio.Future[None]:
+        self._progress = self._loop.create_future()
+        return self._progress
 
     async def _grant(self, share: Share) -> None:
-        if self._size - self._granted > MAX_SMALL_BYTES and not self._error:
+        if not (self._error or self._is_streaming):
             await share.take(self._size - self._granted)
             self._granted = self._size
             if not self._socket.is_closing():
@@ -240,6 +295,10 @@ class _Connection(asyncio.Protocol):
             return
         if time.monotonic() < self._began + self._seconds:
             self.set_timeout(self._began, self._seconds)
+        elif self._is_streaming and self._parts:  # the caller is slow, not the server
+            self.set_timeout(time.monotonic(), self._seconds)
+        elif self._is_streaming:
+            self._fail(f"streamed nothing for {self._seconds:.4g} s", code="UpstreamTimeout")
         else:
             action = "was still streaming its response" if self._status else "had not responded"
             self._fail(f"{action} after {self._seconds:.3g} s", code="UpstreamTimeout")
@@ -253,6 +312,15 @@ class _Connection(asyncio.Protocol):
         self.transport = self._socket = cast("asyncio.Transport", transport)
 
     @override
+    def pause_writing(self) -> None:
+        self._is_full = True
+
+    @override
+    def resume_writing(self) -> None:
+        self._is_full = False
+        self._wake()
+
+    @override
     def data_received(self, data: bytes) -> None:
         self._overhead += len(data)
         try:
@@ -261,7 +329,11 @@ class _Connection(asyncio.Protocol):
             self._fail("did not respond with valid HTTP/1.1", code="InvalidUpstreamResponse")
         if self._overhead > MAX_HEAD_BYTES:
             self._fail("sent more than 64 KiB of headers", code="ResponseTooLarge")
-        if self._size - self._granted > MAX_SMALL_BYTES and not self._is_done:
+        if self._is_streaming:
+            if self._size > MAX_UNREAD_BYTES and not (self._is_done or self._unsent):
+                self._socket.pause_reading()
+            self._wake()
+        elif self._size - self._granted > MAX_SMALL_BYTES and not self._is_done:
             self._socket.pause_reading()
             self._wake()
 
@@ -286,6 +358,8 @@ class _Connection(asyncio.Protocol):
             self._status = status
             if self._is_head:  # the parser would wait for a body
                 self._finish()
+            elif self._is_stream and status not in WITHOUT_BODY:
+                self._is_streaming = self._is_stream(status, self._headers)
         elif status < _STATUSES.start:
             self._headers = []
         else:
@@ -304,8 +378,10 @@ class _Connection(asyncio.Protocol):
 
     def on_message_complete(self) -> None:
         if self._status and not self._is_done:
-            is_sent = not self.transport.get_write_buffer_size()
-            self.is_reusable = is_sent and self._parser.should_keep_alive()
+            is_sent = not (self._unsent or self.transport.get_write_buffer_size())
+            # After an exception, uvicorn closes the connection without announcing it.
+            is_open = self._parser.should_keep_alive() and self._status not in _ERRORS
+            self.is_reusable = is_sent and is_open
             self._finish()
 
     def _fail(self, problem: str, *, code: str) -> None:
@@ -316,7 +392,7 @@ class _Connection(asyncio.Protocol):
         self.transport.abort()
 
     def _finish(self) -> None:
-        self._is_done = True
+        self._is_done, self._done_at = True, time.monotonic()
         self._wake()
 
     def _wake(self) -> None:

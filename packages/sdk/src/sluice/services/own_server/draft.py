@@ -210,6 +210,22 @@ def draft_model(
     return model | ({"allowMirroring": True} if given.allow_mirroring else {}), policy
 
 
+def admit_callers(model: Object, *, has_access: bool) -> Object:
+    """Return a new deployment's `spec.model`, with which the server decides what callers may do.
+
+    Behind `spec.access`, the Secret replaces a caller's token, so other paths stay read-only.
+    """
+    if has_access and "secretName" in model:
+        return model
+    own = _keep_authentication() if "secretName" in model else {}
+    return {**model, "request": {**model["request"], "otherPaths": ["/"], **own}}
+
+
+def _keep_authentication() -> dict[str, str]:
+    inform("callers keep sending their own credentials; only test requests use the Secret")
+    return {"credentials": api.Credentials.CALLER.value}
+
+
 def _collect_responses(
     given: Server, urls: Sequence[str], requests: Sequence[Any], secret: Mapping[str, str]
 ) -> dict[str, list[Any]]:
@@ -241,6 +257,9 @@ def redraft_model(target: Target, name: str, given: Server, body: Object) -> Obj
         drafted, _ = draft_model(target, name, given, lambda _: None)
         kept = {k: v for k, v in current.get("request", {}).items() if k != "serverPath"}
         request = kept | drafted["request"] | {"path": kept.get("path", api.ServerRequest().path)}
+        access = body["spec"].get("access")
+        if given.secret and "secretName" not in current and (not access or access.get("anonymous")):
+            request = _keep_authentication() | request
         place = drafted.get("image") or _format_url(drafted)
         model = {**current, **drafted, "request": request}
         model = move_model(model, place, drafted["version"], "url")

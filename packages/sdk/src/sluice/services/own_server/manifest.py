@@ -23,7 +23,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
-from sluice.services.own_server.draft import draft_model
+from sluice.services.own_server.draft import admit_callers, draft_model
 from sluice.services.own_server.log_only import draft_log_spec
 from sluice.services.own_server.options import Server
 from sluice.services.policy.canary_policy import build_canary_gate
@@ -85,6 +85,8 @@ _SLOW_GATES: Final = "\n  # The same for a server that usually takes longer." + 
 _COMMENTS: Final = {
     "version": "To roll out the next version, change these two lines and apply the file again.",
     "request": "Each version must answer `example` before it gets traffic.",
+    "otherPaths": "Stable serves these with any method, including any administrative routes.",
+    "credentials": "Callers send their own. `Secret` would sign in every caller with the Secret.",
     "baseline": "A new deployment starts with this version. Update it when you retire that one.",
     "response": "JMESPath expressions select what is recorded. Responses stay unchanged.",
     "allowMirroring": "A candidate gets copies of requests, which repeat any side effects.",
@@ -128,6 +130,7 @@ def format_manifest(
     model, gate = draft_model(
         target, name, server, partial(build, has_labels=has_labels, labels=labels)
     )
+    model = admit_callers(model, has_access=needs_token)
     if server.image and is_governed(open_rollouts(target), {}):
         model = {**model, "digest": model["image"].partition("@")[2]}
     gates = (gate, *gate.companions)
@@ -188,7 +191,10 @@ def _format_model(model: Object) -> list[str]:
     for key in sorted(model, key=lambda one: one not in {"version", "url", "image", "baseline"}):
         lines += [f"# {_COMMENTS[key]}"] if key in _COMMENTS else []
         if key in {"request", "response"}:
-            lines += [f"{key}:", *(f"  {name}: {_dump(one)}" for name, one in model[key].items())]
+            lines.append(f"{key}:")
+            for name, one in model[key].items():
+                lines += [f"  # {_COMMENTS[name]}"] if name in _COMMENTS else []
+                lines.append(f"  {name}: {_dump(one)}")
         else:
             lines.append(f"{key}: {_dump(model[key])}")
     return lines

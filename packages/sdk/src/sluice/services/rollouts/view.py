@@ -31,6 +31,7 @@ _NOTES = {
     "QualityJudged": "quality",
     "Compatible": "compatibility",
     "ChecksLimited": "not checked",
+    "ServerOpen": "open",
     "FeaturesVerified": "features",
     "UsersCounted": "users",
     "FollowingAlias": "registry",
