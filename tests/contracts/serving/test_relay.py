@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 
+import httpx
 import pandas as pd
 import pytest
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
@@ -136,7 +137,6 @@ def test_each_framing_of_a_response_is_read(relay, server, script):
     ("status", "body", "header", "code"),
     [
         (200, b"<html>", "Content-Type: text/html", "InvalidJson"),
-        (200, b"data: 1\n\n", "Content-Type: text/event-stream", "InvalidJson"),
         (200, b"[" * 5000, "A: b", "InvalidJson"),
         (200, b'{"error": "busy"}', "A: b", "NothingSelected"),
         (200, b'{"y": [1, 1], "p": [1, 1]}', "A: b", "WrongPredictionCount"),
@@ -230,6 +230,31 @@ def test_redirect_within_the_server_stays_on_the_gateway(relay, server):
         server.script = respond(b"", 307, f"Location: {location}")
         found = relay.client.get(f"{BASE}/docs").headers["location"]
         assert found == (f"{BASE}/docs/?a" if location in inside else location)
+
+
+def test_cookie_follows_its_path_to_the_gateway(relay, server):
+    given = ("a=1; Domain=127.0.0.1; path=/base/app", "b=2; Path=/base", "c=3; Path=/based")
+    server.script = respond(b"", 200, *(f"Set-Cookie: {one}" for one in given))
+    found = relay.client.get(f"{BASE}/login").headers.get_list("set-cookie")
+    relay.client.cookies.clear()
+    assert found == [f"a=1; path={BASE}/app", "b=2; Path=/", given[2]]
+
+
+def test_other_paths_have_no_size_limit(relay, server):
+    server.script = respond(body := bytes(range(256)) * (LIMIT // 32))
+    assert relay.client.put(f"{BASE}/feedback", content=body).content == body
+    assert server.received[0].body == body
+
+
+def test_streamed_document_is_recorded_and_a_broken_stream_is_a_failure(relay, server):
+    server.script = [CHUNKED, b"%x\r\n%b\r\n0\r\n\r\n" % (len(GOOD), GOOD)]
+    assert relay.predict(ROW | {"stream": True, "order": 18}).headers["x-sluice-request-id"] == "18"
+    eventually(lambda: read_predictions(relay, "18"), within=20)
+    failed = partial(relay.metric, "sluice_requests_total", outcome="failed")
+    before, server.script = failed(), [CHUNKED, b"1\r\na\r\n", None]
+    with pytest.raises(httpx.RemoteProtocolError):
+        relay.predict({"stream": True})
+    eventually(lambda: failed() == before + 1)
 
 
 def test_large_bodies_beyond_the_memory_budget_wait_for_their_turn(relay, server):

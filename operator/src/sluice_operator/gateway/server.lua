@@ -20,4 +20,5 @@ function envoy_on_response(handle)
   if not status then return end
   headers:remove("x-sluice-status")
   if status:find("^[2-5]%d%d$") then headers:replace(":status", status) end
+  if status == "204" or status == "304" then headers:remove("content-length") end
 end

@@ -141,7 +141,7 @@ def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     result = apply_guarded(RULES, spec, edited.status, bind_actions(status.holds, seen))
     result = keep_manual_pause(carry_manual_pause(status, result), seen)
     after = record_progress(spec, edited.status, end_stale_preview(result.status), seen.now)
-    after = publish_holds(spec, set_undo_target(status, after), seen)
+    after = publish_holds(spec, set_undo_target(status, after, seen.rules), seen)
     return replace(result, status=after, events=(*updated.events, *edited.events, *result.events))
 
 

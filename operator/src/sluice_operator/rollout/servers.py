@@ -3,6 +3,7 @@
 from sluice_base.allowlist import format_host
 from sluice_core.api.server import Server, ServerRequest, ServerResponse
 from sluice_core.phase import Phase
+from sluice_core.rules_version import SERVER_RULES
 from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.status import PauseReason, Status
@@ -19,23 +20,27 @@ def locate(server: Server) -> tuple[str | None, ...]:
         return ()
     request, url = server.request or ServerRequest(), server.url.rstrip("/")
     path = (url + (request.server_path or request.path)).split("/", 3)[3].rstrip("/")
-    return format_host(url).replace("localhost", "127.0.0.1"), path, server.secret_name
+    secret = server.secret_name if server.signs_in_callers else None
+    return format_host(url).replace("localhost", "127.0.0.1"), path, secret
 
 
 def is_correction(status: Status, seen: Observation) -> bool:
-    """Return whether the candidate needs no steps, as only what is recorded differs from stable."""
+    """Return whether the candidate needs no steps, as it is stable's own server."""
     is_checked = seen.clearance or status.new_inputs
-    return not is_checked and is_same_server(status.stable, status.candidate)
+    return not is_checked and is_same_server(status.stable, status.candidate, seen.rules)
 
 
-def is_same_server(one: Revision | None, other: Revision | None) -> bool:
+def is_same_server(one: Revision | None, other: Revision | None, rules: int) -> bool:
     """Return whether two revisions differ at most in how they describe the same server."""
     old, new = get_relayed(one), get_relayed(other)
-    return bool(old and new and _strip_description(old) == _strip_description(new))
+    return bool(old and new and _strip_description(old, rules) == _strip_description(new, rules))
 
 
-def _strip_description(server: Server) -> object:
-    request = (server.request or ServerRequest()).model_dump(exclude={"example", "rows", "id"})
+def _strip_description(server: Server, rules: int) -> object:
+    admission = ("other_paths", "credentials") if rules >= SERVER_RULES else ()
+    request = (server.request or ServerRequest()).model_dump(
+        exclude={"example", "rows", "id", *admission}
+    )
     return request, server.model_dump(exclude={"request", "response", "objective", "sample"})
 
 

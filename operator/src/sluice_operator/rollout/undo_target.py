@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.rules_version import CURRENT_RULES
 from sluice_core.types import Revision
 
 from sluice_operator.rollout.servers import is_same_server
@@ -18,7 +19,7 @@ def _search_history(status: Status, *later: Revision | None) -> Revision | None:
     return next((one for one in reversed(status.promoted) if one not in later), None)
 
 
-def set_undo_target(before: Status, after: Status) -> Status:
+def set_undo_target(before: Status, after: Status, rules: int = CURRENT_RULES) -> Status:
     """Return the decided status with its undo target."""
     if after.is_external or {before.phase, after.phase} <= IDLE_PHASES:
         return after
@@ -28,7 +29,7 @@ def set_undo_target(before: Status, after: Status) -> Status:
     if after.stable != before.stable and before.phase is Phase.BAKING:
         target = earlier
     elif after.stable != before.stable:
-        is_corrected = is_same_server(before.stable, after.stable) and not before.going_back
+        is_corrected = is_same_server(before.stable, after.stable, rules) and not before.going_back
         is_kept = is_corrected and target not in {None, after.stable}
         target, earlier = target if is_kept else before.stable, target
     earlier = earlier if after.phase is Phase.BAKING else None

@@ -9,4 +9,6 @@ UNIT_RULES = 2
 """Paired gates count days and groups, and a loss in one period is not harm."""
 HOLD_RULES = 3
 """One guard checks every result against the holds. See `rollout/before_holds.py`."""
-CURRENT_RULES = HOLD_RULES
+SERVER_RULES = 4
+"""A replaced model behind a URL gets no traffic, and a change of `otherPaths` needs no steps."""
+CURRENT_RULES = SERVER_RULES

@@ -43,6 +43,8 @@ class ScoreNames:
         Raises:
             UnclearNamesError: Two fields disagree, or unlisted names have changed their order.
         """
+        if _has_one_list(document):
+            return None
         is_whole = set(map(type, rows)) == {list}
         if not rows or not (is_whole or self._places):
             return None
@@ -130,6 +132,20 @@ class ScoreNames:
 
     def _split(self, values: list[Any]) -> list[list[Any]]:
         return [values[at : at + self._width] for at in range(0, len(values), self._width)]
+
+
+def _has_one_list(document: Any) -> bool:
+    """Recognize the usual response cheaply: an object whose only list holds the scores."""
+    if type(document) is not dict:
+        return False
+    found = None
+    for value in document.values():
+        if type(value) is dict or (type(value) is list and found):
+            return False
+        found = value if type(value) is list else found
+    while found and type(found[0]) is list:
+        found = found[0]
+    return not found or type(found[0]) is type(found[-1]) is float
 
 
 def _locate_labels(scores: _Path) -> _Path:

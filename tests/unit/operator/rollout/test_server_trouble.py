@@ -8,9 +8,11 @@ from datetime import timedelta
 import pytest
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.phase import Phase
+from sluice_core.rules_version import CURRENT_RULES, SERVER_RULES
 from sluice_core.types import Action, ActionVerb
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.server_limits import describe_exposure
 from sluice_operator.evidence.class_coverage import describe_gap
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
@@ -31,10 +33,10 @@ def observe(before, *ready):
     return sight(ready=frozenset(one.name for one in ready), routes=before.routing.routes)
 
 
-def prepare(model, **changes):
+def prepare(model, rules=CURRENT_RULES, **changes):
     candidate = build_revision("churn", wanted := spec(model=model, **changes))
     before = status(phase=Phase.PREPARING, stable=FIRST, candidate=candidate, step=0, weight=0)
-    return decide(wanted, before, observe(before, FIRST, candidate)).status
+    return decide(wanted, before, replace(observe(before, FIRST, candidate), rules=rules)).status
 
 
 @pytest.mark.parametrize("before", [BAKING, status(stable=FIRST, candidate=SECOND, pause=AWAY)])
@@ -130,3 +132,25 @@ def test_a_relayed_shadow_reports_missing_pairs(tmp_path, rows, cause):
             if one is FIRST or n % 100 != 99
         )
         assert cause in source.windows("churn", (query,))[0].error
+
+
+def test_opening_other_paths_runs_no_steps_and_renames_no_stored_revision():
+    opened = OLD | {"request": {"otherPaths": ["/"]}}
+    assert prepare(opened).phase is Phase.PROMOTING
+    assert prepare(opened, SERVER_RULES - 1).phase is not Phase.PROMOTING
+    assert prepare(opened).candidate.name == "churn-e44ff7b9"  # as in 0.3.0
+
+
+@pytest.mark.parametrize(
+    ("credentials", "access", "is_open"),
+    [
+        (None, None, True),
+        ("Secret", {"anonymous": True}, True),
+        ("Caller", None, False),
+        (None, {"tokens": {}}, False),
+    ],
+)
+def test_a_secret_that_signs_in_every_caller_is_reported(credentials, access, is_open):
+    model = OLD | {"secretName": "key", "request": {"credentials": credentials}}
+    serving = status(stable=build_revision("churn", spec(model=model)), candidate=SECOND)
+    assert bool(describe_exposure(spec(model=NEW, access=access), serving)) == is_open

@@ -31,7 +31,6 @@ _NOTES = {
     "QualityJudged": "quality",
     "Compatible": "compatibility",
     "ChecksLimited": "not checked",
-    "ServerOpen": "open",
     "FeaturesVerified": "features",
     "UsersCounted": "users",
     "FollowingAlias": "registry",
@@ -280,6 +279,8 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     """
     limit = find_condition(view, "ScalingLimited")
     notes = [("scaling", limit | {"status": False})] if limit.get("status") else []
+    if exposure := find_condition(view, "ServerOpen"):
+        notes.append(("open", exposure | {"status": False}))
     if (backend := find_condition(view, "BackendReady")).get("reason") == "ServerNotAllowed":
         notes.append(("not allowed", backend))
     if (past := view.get("backtest")) and past["message"] not in view["message"]:

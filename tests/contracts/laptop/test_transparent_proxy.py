@@ -1,0 +1,232 @@
+"""Callers of an unedited draft see what they see without Sluice, and gates count bad streams."""
+
+import socket
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack
+from itertools import chain, repeat
+from pathlib import Path
+
+import httpx
+import psutil
+import pytest
+import yaml
+from sluice_operator.evidence.envoy import count_errors, parse_stats
+from support.eventually import eventually
+from support.local.world import laptop_in
+from support.proxy import services
+from support.proxy.differential import KINDS, SIGNED, observe
+from support.serving.relay import ScriptedServer, respond
+
+COMMANDS = {
+    "fastapi": "uvicorn --factory services:build_fastapi --fd {}",
+    "flask": "gunicorn services:build_flask() --threads 4 --no-control-socket --bind fd://{}",
+}
+HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
+EVENT, ERROR = b"data: 1\n\n", b'data: {"error": {"message": "busy"}}\n\n'
+GOOD, TIMEOUT = respond(b'{"prediction": "no"}'), 2
+
+
+def chunk(data=b""):
+    return b"%x\r\n%b\r\n" % (len(data), data)
+
+
+@pytest.fixture(scope="module")
+def laptop(tmp_path_factory):
+    with laptop_in(tmp_path_factory.mktemp("proxy"), in_process=True) as started:
+        yield started
+
+
+def draft(laptop, name, url, *options):
+    file = laptop.folder / f"{name}.yaml"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SLUICE_RELAY_TOKEN", services.TOKEN)
+        laptop.sluice(
+            *("rollout", "init", name, "--url", f"{url}/predict", "--request", '{"x": 0.2}'),
+            *("--classes", "no,yes", "--objective", "classify", "--file", str(file), *options),
+        )
+    return yaml.safe_load(file.read_text())
+
+
+def connect(url, **headers):
+    return httpx.Client(base_url=url, headers=headers, timeout=30, trust_env=False)
+
+
+@pytest.fixture(scope="module", params=COMMANDS)
+def clients(request, laptop):
+    """A client for the server itself, and one for each of its base URLs at the gateway."""
+    name, gateway = request.param, f"http://127.0.0.1:{laptop.port}"
+    with ExitStack() as stack:
+        port = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        url = f"http://127.0.0.1:{port.getsockname()[1]}"
+        command = [sys.executable, "-m", *COMMANDS[name].format(port.fileno()).split()]
+        folder = Path(services.__file__).parent
+        server = subprocess.Popen(command, cwd=folder, pass_fds=[port.fileno()])
+        stack.callback(stack.enter_context(server).terminate)
+        direct = stack.enter_context(connect(url, connection="close"))
+        direct.get("/", timeout=120)
+        laptop.sluice("apply", "-f", laptop.write(draft(laptop, name, url, "--secret", name)))
+        laptop.until_phase("Healthy", name)
+        relayed = (
+            connect(f"{gateway}/v2/models/{name}/server"),
+            connect(gateway, host=f"{name}.localhost"),
+        )
+        yield direct, *map(stack.enter_context, relayed)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_caller_sees_no_difference(clients, kind):
+    direct, by_prefix, by_host = (observe(one, kind) for one in clients)
+    assert by_prefix == direct
+    assert by_host == direct
+
+
+def test_the_kinds_reach_the_behaviour_that_they_name(clients):
+    direct = clients[0]
+    statuses = {"prediction": 200, "no token": 401, "range": 206, "exception": 500, "PURGE": 200}
+    assert {kind: observe(direct, kind)["status"] for kind in statuses} == statuses
+    assert b"narrow=1" in observe(direct, "login")["body"]
+    assert observe(direct, "preflight")["access-control-allow-origin"] == [services.PAGE]
+    assert not observe(direct, "broken stream")["is_complete"]
+
+
+class Shadow:
+    """Two scripted servers, of which the second gets copies."""
+
+    def __init__(self, laptop, stack):
+        self.servers = [stack.enter_context(ScriptedServer()) for _ in range(2)]
+        self.stable, self.candidate = self.servers
+        self.stable.script = self.candidate.script = GOOD
+        options = "--allow-mirroring", "--candidate", self.candidate.url
+        document = draft(laptop, "chat", self.stable.url, *options)
+        spec = document["spec"]
+        spec["model"]["request"]["timeoutSeconds"] = TIMEOUT
+        spec["strategy"]["steps"][1:] = [{"pause": {}}, {"setWeight": 100}]
+        spec["gates"] = [
+            {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.9"}
+        ]
+        laptop.sluice("apply", "-f", laptop.write(document))
+        view = laptop.until_phase("Paused", "chat")
+        self._names = view["stable"], view["candidate"]
+        self.http = stack.enter_context(
+            connect(f"http://127.0.0.1:{laptop.port}/v2/models/chat/server")
+        )
+        bootstrap = yaml.safe_load(next(laptop.home.root.rglob("bootstrap.json")).read_text())
+        admin = bootstrap["admin"]["address"]["socket_address"]["port_value"]
+        self._stats = (
+            f"http://127.0.0.1:{admin}/stats?format=json&histogram_buckets=cumulative&filter=chat"
+        )
+        self.relay = psutil.Process(laptop.processes()[view["stable"]])
+        self._before = [0] * 4
+
+    def count(self):
+        """Return the new requests and errors that gates see, of stable and of the candidate."""
+        arms = count_errors(parse_stats(self.http.get(self._stats).json()).values, self._names).arms
+        now = [number for one in arms.values() for number in (one.total, one.bad)]
+        return [one - before for one, before in zip(now, self._before, strict=True)]
+
+    def reset(self):
+        self.stable.script = self.candidate.script = GOOD
+        self._before = [0] * 4
+        self._before = self.count()
+
+    def expect(self, *counts):
+        def check():
+            assert self.count() == list(counts)
+            return True
+
+        eventually(check, within=20)
+
+
+@pytest.fixture(scope="module")
+def shared_shadow(laptop):
+    with ExitStack() as stack:
+        yield Shadow(laptop, stack)
+
+
+@pytest.fixture
+def shadow(shared_shadow):
+    shared_shadow.reset()
+    return shared_shadow
+
+
+@pytest.mark.parametrize("path", ["/predict", "/other"])
+def test_an_event_arrives_at_once_and_a_stream_outlasts_the_timeout(shadow, path):
+    def script():
+        yield HEAD + chunk(EVENT)
+        assert arrived.wait(30)
+        time.sleep(TIMEOUT + 1.2)
+        yield chunk(EVENT) + chunk()
+
+    arrived, shadow.stable.script = threading.Event(), script()
+    with shadow.http.stream("POST", path, json={}) as response:
+        assert next(parts := response.iter_raw()) == EVENT
+        arrived.set()
+        assert list(parts) == [EVENT]
+    shadow.expect(*[path == "/predict", 0] * 2)
+
+
+@pytest.mark.parametrize("role", ["stable", "candidate"])
+@pytest.mark.parametrize(
+    ("script", "body", "is_complete"),
+    [
+        ([HEAD, chunk(EVENT), None], EVENT, False),
+        ([HEAD], b"", False),
+        ([HEAD, chunk(EVENT), chunk(ERROR), chunk()], EVENT + ERROR, True),
+    ],
+    ids=["broken", "silent", "error"],
+)
+def test_a_bad_stream_counts_against_its_own_version(shadow, role, script, body, is_complete):
+    shadow.stable.script = shadow.candidate.script = [HEAD, chunk(EVENT), chunk()]
+    getattr(shadow, role).script = script
+    seen = observe(shadow.http, "events")
+    expected = (body, is_complete) if role == "stable" else (EVENT, True)
+    assert (seen["status"], seen["body"], seen["is_complete"]) == (200, *expected)
+    shadow.expect(1, role == "stable", 1, role == "candidate")
+
+
+def test_endless_streams_are_closed_without_an_error_after_the_caller_leaves(shadow):
+    class Endless:
+        def __iter__(self):
+            try:
+                for part in chain([HEAD], repeat(chunk(EVENT))):
+                    yield part
+                    time.sleep(0.05)
+            finally:
+                closed.append(self)
+
+    closed, shadow.stable.script, shadow.candidate.script = [], Endless(), Endless()
+    with shadow.http.stream("POST", "/predict", json={}) as response:
+        next(response.iter_raw())
+    eventually(lambda: len(closed) == 2, within=20)
+    shadow.expect(1, 0, 1, 0)
+
+
+def test_a_redirect_to_another_host_is_returned_and_not_followed(shadow):
+    with ScriptedServer() as other:
+        shadow.stable.script = respond(b"", 307, f"Location: {other.url}/predict")
+        response = shadow.http.post("/predict", json={}, headers=SIGNED)
+        shadow.expect(1, 1, 1, 0)
+    assert (response.headers["location"], other.received) == (f"{other.url}/predict", [])
+
+
+def test_a_page_counts_in_gates_only_with_the_permission_of_the_server(shadow):
+    page = {"origin": "http://shop.example"}
+    rebound = shadow.http.post("/predict", json={}, headers=page | {"host": "shop.example"})
+    assert rebound.status_code == 403
+    for kind in ("text/plain", "application/json; charset=utf-8"):
+        shadow.http.post(
+            "/predict", content="{}", headers=page | {"content-type": kind}
+        ).raise_for_status()
+    shadow.expect(1, 0, 1, 0)
+
+
+def test_a_frozen_relay_still_times_out(shadow):
+    shadow.relay.suspend()
+    try:
+        assert shadow.http.post("/predict", json={}).status_code == 504
+    finally:
+        shadow.relay.resume()
+    shadow.expect(1, 1, 1, 0)

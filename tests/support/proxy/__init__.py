@@ -1,0 +1,1 @@
+"""Compares responses through Sluice with those of a team's own server."""
