@@ -99,9 +99,8 @@ def compare_cpu(upstream: int, other: Path) -> Iterator[tuple[str, bool]]:
             links = [
                 stack.enter_context(closing(HTTPConnection(LOOPBACK, one.port))) for one in relays
             ]
-            for link in links * 200:
-                while not _predict(link):
-                    time.sleep(0.2)
+            while not all(map(_predict, links * 200)):
+                time.sleep(0.2)
             before = [one.read_cpu_seconds() for one in relays]
             is_served = all(map(_predict, links * 5000))
             new, old = (one.read_cpu_seconds() - at for one, at in zip(relays, before, strict=True))
