@@ -8,6 +8,7 @@ from sluice_core.api.modelmonitor import (
     DATA_SIGNALS,
     MAX_COLUMNS,
     ColumnStatus,
+    EarlierRevisionStatus,
     FigureStatus,
     MonitoredSegment,
     Signal,
@@ -47,6 +48,7 @@ class Assessment:
     segments: tuple[MonitoredSegment, ...] = ()
     kpis: tuple[FigureStatus, ...] = ()
     skew: tuple[SkewStatus, ...] = ()
+    earlier: tuple[EarlierRevisionStatus, ...] = ()
     has_labels: bool = False
     """Whether any prediction of the revision has a label, even one that cannot be evaluated."""
 

@@ -1,6 +1,7 @@
 """Schedules the checks of a deployment by how fast its rows arrive and change."""
 
 from dataclasses import dataclass
+from math import inf
 from typing import Final
 
 from sluice_core.api.monitor import Monitor
@@ -10,6 +11,8 @@ from sluice_monitor.column_drift import MIN_ROWS
 
 MAX_POLLS: Final = 10
 """The maximum number of passes for which new data waits."""
+MAX_PASSES_PER_POLL: Final = 6
+"""Limits the load that short intervals cause, because each pass lists all deployments."""
 CALM_SHARE: Final = 0.1
 """New data may wait for this fraction of the time since the last change."""
 NOTICEABLE_IMPACT: Final = 0.01
@@ -30,6 +33,11 @@ class Cadence:
             return False
         interval = spec.interval.total_seconds() if spec.interval else self.interval
         return now - self.checked_at >= interval
+
+    def find_due_time(self, spec: Monitor, now: float) -> float:
+        """Return when a fixed interval ends, which may be between two regular passes."""
+        due = self.checked_at + (spec.interval.total_seconds() if spec.interval else inf)
+        return max(due, now + self.poll_seconds / MAX_PASSES_PER_POLL) if due > now else inf
 
     def note_check(self, before: Assessment, after: Assessment, rows: int, now: float) -> None:
         """Set the next interval, which grows if rows are scarce or nothing has changed."""

@@ -26,7 +26,7 @@ def merge_causes(*causes: Cause) -> tuple[Cause, ...]:
 
 def drop_ended(causes: Iterable[Cause], found: Assessment) -> tuple[Cause, ...]:
     """Return the causes that are still in alarm or whose state is unknown."""
-    unknown = {one.signal for one in found.findings if one.alarm is None}
+    unknown = {one.signal for one in found.findings if not (one.alarm or one.is_over)}
     lasting = {(cause.signal, cause.name) for cause in list_causes(found)}
     return tuple(c for c in causes if c.signal in unknown or (c.signal, c.name) in lasting)
 

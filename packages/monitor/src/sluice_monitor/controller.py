@@ -82,8 +82,7 @@ class MonitorController:
         while not stop.is_set():
             with self._log_failure("Monitor"):
                 self.run_once()
-            idle = self._settings.idle_seconds if self._quiet_passes >= QUIET_PASSES else 0
-            stop.wait(max(self._settings.poll_seconds, idle))
+            stop.wait(self._choose_pause())
         for reconciler in () if self._poll.error else self._reconcilers.values():
             reconciler.watcher.save()
         self.wait_for_skew(SKEW_STOP_SECONDS)
@@ -125,6 +124,13 @@ class MonitorController:
         """Return the latest result for each deployment."""
         return tuple(filter(None, (one.watched for one in self._reconcilers.values())))
 
+    def _choose_pause(self) -> float:
+        """Return the seconds until the next pass. A backlog is read without a pause."""
+        idle = self._settings.idle_seconds if self._quiet_passes >= QUIET_PASSES else 0
+        uptime = self._poll.uptime + (self._clock() - self._poll.now).total_seconds()
+        waits = [max(one.watcher.pop_due_time() - uptime, 0) for one in self._reconcilers.values()]
+        return min([max(self._settings.poll_seconds, idle), *waits])
+
     def _start(self, namespace: str) -> Reconciler:
         ledger = self._ledger.in_namespace(namespace)
         return Reconciler(
@@ -142,7 +148,9 @@ class MonitorController:
         revisions: dict[str, list[tuple[str, str]]] = defaultdict(list)
         for body in deployments:
             if stable := (body.get("status") or {}).get("stable"):
-                names = list_ledger_revisions(stable["name"])
+                known = self._reconcilers.get(body["metadata"]["uid"])
+                earlier = known.watcher.list_earlier() if known else ()
+                names = (*list_ledger_revisions(stable["name"]), *earlier)
                 revisions[namespace_of(body)] += [(name_of(body), one) for one in names]
         activity: Counter[str] = Counter()  # equal revision names only cause a needless check
         try:

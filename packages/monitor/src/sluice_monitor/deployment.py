@@ -1,5 +1,6 @@
 """The parts of a ModelDeployment that the monitor reads."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Self
@@ -43,6 +44,8 @@ class Deployment:
     governance: GovernanceStatus | None = None
     overturned: str = ""
     """How late labels contradict the promotion of the stable revision."""
+    releases: tuple[tuple[RevisionStatus, datetime], ...] = ()
+    """The promotions that the status records and that were not undone, oldest first."""
 
     @classmethod
     def from_object(cls, body: Object) -> Self:
@@ -63,6 +66,7 @@ class Deployment:
         last = status.history[-1].revision.name if status.history else ""
         challenger = status.candidate.name if status.candidate else last
         created = datetime.fromisoformat(body["metadata"]["creationTimestamp"])
+        promoted_at = next(promotions, baking_since) or created
         return cls(
             namespace=namespace_of(body),
             name=name_of(body),
@@ -70,7 +74,8 @@ class Deployment:
             spec=Monitor.model_validate(read_serving_spec(body).get("monitor") or {}),
             stable=stable,
             previous=status.previous.name if status.previous else "",
-            promoted_at=next(promotions, baking_since) or created,
+            promoted_at=promoted_at,
+            releases=(*_list_replaced(status, stable), (stable, promoted_at)),
             challenger="" if challenger == stable.name else challenger,
             is_on_trial=status.candidate is not None,
             governance=status.governance,
@@ -107,6 +112,17 @@ class Deployment:
             },
             "spec": {"deployment": self.name, **spec},
         }
+
+
+def _list_replaced(
+    status: ModelDeploymentStatus, stable: RevisionStatus
+) -> Iterator[tuple[RevisionStatus, datetime]]:
+    undone = {one.revision.name for one in status.history if one.outcome == "Undone"}
+    for one in status.history:
+        if one.outcome == "Promoted" and one.revision.name == stable.name:
+            return
+        if one.outcome == "Promoted" and one.ended_at and one.revision.name not in undone:
+            yield one.revision, one.ended_at
 
 
 def list_ledger_revisions(revision: str) -> tuple[str, str]:

@@ -20,6 +20,13 @@ class Finding:
     """Each column or metric that causes the alarm, with the size of its change."""
     is_minor: bool = False
     """Whether the alarm has little effect on the model's predictions."""
+    is_overruled: bool = False
+    """Whether an alarm about earlier revisions is over, although the signal is still unknown."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the data shows that any earlier alarm has ended."""
+        return self.alarm is False or self.is_overruled
 
     @property
     def is_suspected(self) -> bool:

@@ -208,9 +208,7 @@ def _take_ends(status: IncidentStatus, seen: Observation) -> IncidentStatus:
     entries = [
         TimelineEntry(at=seen.now, reason=f"{one.signal}Ended", message="The alarm has ended")
         for one in seen.found.findings
-        if one.alarm is False
-        and one.signal in status.signals
-        and not _has_ended(status, one.signal)
+        if one.is_over and one.signal in status.signals and not _has_ended(status, one.signal)
     ]
     return _record(status, entries) if len(status.timeline) < MAX_ENTRIES // 2 else status
 
@@ -228,7 +226,7 @@ def _close_if_quiet(
     Missing data never ends an alarm. Model age alone does not keep a warning open.
     """
     signals = set(status.signals) - ({Signal.STALE} if status.severity == WARNING else set())
-    if any(one.alarm is not False for one in seen.found.findings if one.signal in signals):
+    if any(not one.is_over for one in seen.found.findings if one.signal in signals):
         return status.model_copy(update={"quiet_since": None})
     since, opened = min(status.quiet_since or seen.now, seen.now), status.opened_at or seen.now
     needed = min((since - opened) / 2, MAX_QUIET)

@@ -4,7 +4,13 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final, Literal
 
-from sluice_core.api.modelmonitor import MAX_SEGMENTS, MonitorStatus, SegmentState, Signal
+from sluice_core.api.modelmonitor import (
+    EARLIER_DECAYED,
+    MAX_SEGMENTS,
+    MonitorStatus,
+    SegmentState,
+    Signal,
+)
 from sluice_core.api.status import ConditionStatus
 from sluice_core.text import format_message
 
@@ -60,6 +66,7 @@ def build_status(
         measures=found.measures,
         segments=found.segments[:MAX_SEGMENTS],
         segment_count=len(found.segments),
+        earlier_revisions=found.earlier,
         kpis=found.kpis,
         skew=found.skew,
         history=state.history if state else (),
@@ -82,7 +89,8 @@ def _sum_up(found: Assessment) -> tuple[str, str]:
         inputs = unknown.get(Signal.ANSWER_DRIFT)
     if inputs:
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
-    if found.has_labels and (decay := unknown.get(Signal.DECAY)):
+    decay = unknown.get(Signal.DECAY)
+    if decay and (found.has_labels or decay.reason == EARLIER_DECAYED):
         return "Unverified", f"{_UNVERIFIED}. {decay.message}"
     message = _describe_ok(unknown)
     unproven = [name_segment(one) for one in found.segments if one.state == SegmentState.UNPROVEN]

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
+from math import inf
 from typing import Final
 
 from sluice_ledger.errors import LedgerError
@@ -46,12 +47,22 @@ class Watcher:
         self._found = Assessment(findings=())
         self._activity: list[int] | None = None
         self._polled_at = self._saved_at = 0.0
-        self._bug = ""
+        self._bug, self._due_at = "", inf
 
     @property
     def state(self) -> MonitorState | None:
         """The monitor state, or None while it cannot be read."""
         return self._tracker.state if self._tracker else None
+
+    def list_earlier(self) -> list[str]:
+        """Return the ledger names of the replaced revisions whose labels are still read."""
+        earlier = self.state.earlier if self.state else ()
+        return [name for one in earlier for name in list_ledger_revisions(one)]
+
+    def pop_due_time(self) -> float:
+        """Return the uptime at which the last pass needs another, for a backlog or `interval`."""
+        due, self._due_at = self._due_at, inf
+        return due
 
     def assess(self, deployment: Deployment, poll: Poll) -> Assessment:
         """Return the current assessment. Unchecked signals are unknown, with a reason."""
@@ -95,9 +106,8 @@ class Watcher:
             self._tracker, self._tracked = Tracker(self._ledger, deployment), wanted
             self._activity, passed = None, 0
         tracker, before = self._tracker, self._found
-        activity = [
-            poll.activity.get(one, 0) for one in list_ledger_revisions(deployment.stable.name)
-        ]
+        names = (*list_ledger_revisions(deployment.stable.name), *self.list_earlier())
+        activity = [poll.activity.get(one, 0) for one in names]
         if deployment.logged:  # logs have no summaries, which `poll.activity` counts
             activity = [self._ledger.last_arrival()]
         has_news = activity != self._activity
@@ -114,5 +124,8 @@ class Watcher:
         is_old = poll.uptime - self._saved_at >= RENEWAL_SECONDS
         if is_old or self._found.verdicts != before.verdicts:
             self.save()
+        self._due_at = (
+            poll.uptime if tracker.is_behind else self._cadence.find_due_time(spec, poll.uptime)
+        )
         found = assess_time(self._found, tracker.state, spec, poll.now, tracker.terms)
         return advise_on_server(found, deployment.stable.server)

@@ -14,9 +14,12 @@ MAX_COLUMNS = 30
 MAX_POINTS = 48
 MAX_MEASURES = 4
 MAX_SEGMENTS = 50
+MAX_EARLIER = 6
 MAX_SKEW_EXAMPLES = 5
 NOT_PROVEN = "NotProven"
 """Reason of an Unknown condition whose signal is suspected, but not yet proven."""
+EARLIER_DECAYED = "EarlierRevisionDecayed"
+"""Reason of a Decay condition that rests on the labels of a replaced revision."""
 INFORMATIONAL = "Informational"
 """Reason of a False drift condition whose drift cannot matter to the predictions."""
 
@@ -156,6 +159,23 @@ class MonitoredSegment(StatusModel):
     """Why the segment is unproven."""
 
 
+class EarlierRevisionStatus(StatusModel):
+    """What labels show about a revision that is no longer stable."""
+
+    revision: Word = ""
+    """The revision."""
+    model: Word = ""
+    """Name and version of its model."""
+    until: Instant | None = None
+    """When it was replaced."""
+    labels: Count = 0
+    """Number of labels for the last 100 days that it served."""
+    state: Word = ""
+    """Alarm (decay is proven), Suspected, Unproven or Ok."""
+    message: Line = ""
+    """Its results, compared with its own hold-out."""
+
+
 class SkewShares(StatusModel):
     """How the served features of sampled rows compare with their offline values."""
 
@@ -241,7 +261,7 @@ class MonitorStatus(StatusModel):
     message: Line = ""
     """The most important finding."""
     revision: Word = ""
-    """The stable revision, which all statistics refer to."""
+    """The stable revision, which all statistics except `earlierRevisions` refer to."""
     uri: Annotated[str, Field(max_length=2048)] = ""
     """URI of the model package."""
     model: Word = ""
@@ -276,6 +296,10 @@ class MonitorStatus(StatusModel):
     """Performance by segment, the most urgent first."""
     segment_count: Count = 0
     """The number of segments, including those that are not listed."""
+    earlier_revisions: tuple[EarlierRevisionStatus, ...] = Field(
+        default=(), max_length=MAX_EARLIER, exclude_if=operator.not_
+    )
+    """The latest replaced revisions that have labels, newest first."""
     kpis: tuple[FigureStatus, ...] = Field(default=(), max_length=8)
     """Business metrics."""
     skew: tuple[SkewStatus, ...] = Field(default=(), max_length=2, exclude_if=operator.not_)

@@ -49,6 +49,13 @@ class Anchors(BaseModel):
         kept = {name: one for name, one in earlier.items() if name not in reported}
         return Anchors(task=self.task, earlier=kept)
 
+    def inherit(self, other: "Anchors", revision: str, reported: Collection[str]) -> "Anchors":
+        """Repeat the hand-over from a predecessor, whose labels have arrived since."""
+        if not other.task or other.task != self.task:
+            return self
+        handed = other.model_copy(update={"earlier": self.earlier}).hand_over(revision, reported)
+        return self.model_copy(update={"earlier": handed.earlier})
+
 
 def _rank(measure: Measure) -> float:
     if measure.is_share:

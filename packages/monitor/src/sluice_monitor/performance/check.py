@@ -70,6 +70,28 @@ class PerformanceState(BaseModel):
         """Whether any prediction has a label, even one that was discarded."""
         return bool(len(self.labels.history.rows)) or self.corrections.found_at is not None
 
+    @property
+    def reported(self) -> tuple[str, ...]:
+        """The measures that are in alarm."""
+        return (*self.objective.reported, *([Kind.LOSS] if self.decay.alarm else []))
+
+    @property
+    def now(self) -> float:
+        """The time of the latest prediction. Successors advance it for a replaced revision."""
+        return max(self.answers.latest_at, self.labels.horizon or 0)
+
+    @property
+    def settles_at(self) -> float:
+        """The `Labels.horizon` at which all labels are evaluated, or 0 if none has to wait."""
+        wait = self.labels.wait
+        return wait and self.labels.labelled_until + wait
+
+    def inherit(self, anchors: Anchors, wait: float, horizon: float | None) -> "PerformanceState":
+        """Return the state with what the labels of other revisions have established."""
+        labels = self.labels.model_copy(update={"inherited_wait": wait, "horizon": horizon})
+        objective = self.objective.model_copy(update={"anchors": anchors})
+        return self.model_copy(update={"labels": labels, "objective": objective})
+
     def discard_labels(self) -> "PerformanceState":
         """Return the state without the labels and their alarms, because many were corrected."""
         return PerformanceState(
@@ -77,13 +99,12 @@ class PerformanceState(BaseModel):
             input_range=self.input_range,
             replays=self.replays,
             objective=self.objective.model_copy(update={"alarms": {}, "reported": ()}),
-            corrections=self.corrections.restart(self.answers.latest_at),
+            corrections=self.corrections.restart(self.now),
         )
 
     def hand_over(self, revision: str) -> "PerformanceState":
         """Return the state for the successor of this revision, which has only the anchors."""
-        reported = {*self.objective.reported, *([Kind.LOSS] if self.decay.alarm else [])}
-        anchors = self.objective.anchors.hand_over(revision, reported)
+        anchors = self.objective.anchors.hand_over(revision, self.reported)
         return PerformanceState(objective=ObjectiveState(anchors=anchors))
 
     def restart(self) -> "PerformanceState":
@@ -122,11 +143,21 @@ def update_performance(
         labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
         segments = segments.add(reference, labelled, answers.latest_at)
     labels = labels.admit_selected(answers.arrivals, spec)
-    state = state.model_copy(update={"labels": labels, "objective": objective})
+    state = state.model_copy(
+        update={"labels": labels, "objective": objective, "segments": segments}
+    )
     # labels can arrive before the summary that has their event times and predicted classes
     is_awaited = summary.rows and labels.history.ends.max(initial=0) > counted_until
     if not (labelled or is_awaited or state.replays.includes(summary)):
         return state
+    return evaluate_labels(state, reference, spec)
+
+
+def evaluate_labels(
+    state: PerformanceState, reference: Reference, spec: Monitor
+) -> PerformanceState:
+    """Return the state with the alarms that its labels raise and end."""
+    plan, objective, segments = build_plan(reference), state.objective, state.segments
     sample = _select_sample(state, reference, spec, plan)
     if (evidence := _build_evidence(state, reference, spec, sample, plan)) is None:
         return state
@@ -189,7 +220,7 @@ def report_performance(
 def _select_sample(
     state: PerformanceState, reference: Reference, spec: Monitor, plan: Plan
 ) -> Sample:
-    if gap := state.corrections.check(state.answers.latest_at):
+    if gap := state.corrections.check(state.now):
         return Sample(History(), gap)
     sample = state.labels.select_sample(reference, spec, state.answers.history)
     is_alarm = bool(state.decay.alarm or state.objective.reported)

@@ -13,6 +13,7 @@ from sluice_package.holdout import MAX_CLASSES, Places
 from sluice_package.shares import Floats
 
 from sluice_monitor.arrays import Array
+from sluice_monitor.performance.history import ROUNDING, History
 
 KINDS: Final = 2 * (MAX_CLASSES + 1)
 MAX_LABELS: Final = 100_000
@@ -32,11 +33,18 @@ class Delays(BaseModel):
 
     sums: Array = np.zeros((3, KINDS))
     """The number of labels, the sum of their delays in seconds, and the sum of squares."""
+    windows: History = History()
+    """By prediction time: all labels and their squared delays, then labels and delays by kind.
+    It stays empty if an earlier release has started `sums`."""
 
-    def add(self, kinds: Places, seconds: Floats) -> "Delays":
-        """Return the sums updated with more labels."""
+    def add(self, kinds: Places, seconds: Floats, times: Floats) -> "Delays":
+        """Return the sums updated with more labels, given the times of their predictions."""
         sums = self.sums + [np.bincount(kinds, seconds**power, KINDS) for power in range(3)]
-        return Delays(sums=sums * (MAX_LABELS / np.maximum(sums[0], MAX_LABELS)))
+        windows, each = self.windows, np.eye(KINDS)[kinds]
+        if len(times) and (len(windows.rows) or not self.sums.any()):
+            columns = [np.ones(len(times)), seconds**2, each, each * seconds[:, None]]
+            windows = windows.add(times, np.column_stack(columns))
+        return Delays(sums=sums * (MAX_LABELS / np.maximum(sums[0], MAX_LABELS)), windows=windows)
 
     def compute_wait(self) -> float:
         """Return the seconds until labels of every kind have arrived, or 0 if delays are alike."""
@@ -47,7 +55,22 @@ class Delays(BaseModel):
         variance = max(squares.sum() / rows.sum() - (totals.sum() / rows.sum()) ** 2, 0)
         errors = np.sqrt(variance * (1 / rows + 1 / (rows.sum() - rows)))
         least = np.maximum(PROOF_ERRORS * errors, (MIN_RATIO - 1) * np.minimum(means, others))
-        if (np.abs(means - others) <= least).all():
+        if (np.abs(means - others) <= least).all() or self._is_explained_by_time():
             return 0
         deviations = np.sqrt(np.maximum(squares / rows - means**2, 0))
         return float(np.max(means + WAIT_DEVIATIONS * deviations))
+
+    def _is_explained_by_time(self) -> bool:
+        """Return whether labels of predictions from the same time have similar delays.
+
+        Recent predictions have only fast labels so far. After a decay they also have more errors,
+        which must not look as if errors were reported sooner.
+        """
+        if not len(rows := self.windows.rows[:, None]):
+            return False
+        counts, totals = np.hsplit(self.windows.sums[:, 2:], 2)
+        means, pairs = totals.sum(axis=1, keepdims=True) / rows, counts * (1 - counts / rows)
+        squares = np.maximum(self.windows.sums[:, [1]] - rows * means**2, 0)
+        errors = np.sqrt((pairs * squares / np.maximum(rows - 1, 1)).sum(axis=0))
+        least = np.maximum(PROOF_ERRORS * errors, (MIN_RATIO - 1) / 2 * (pairs * means).sum(axis=0))
+        return bool((np.abs((totals - counts * means).sum(axis=0)) <= least + ROUNDING).all())

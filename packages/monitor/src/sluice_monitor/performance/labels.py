@@ -76,6 +76,25 @@ class Labels(BaseModel):
     arrived_at: float = 0
     longest_pause: float = 0
     has_confidences: bool = False
+    horizon: float | None = None
+    """Once the revision is replaced, the time of the deployment's latest labelled prediction."""
+    inherited_wait: float = 0
+    """The wait for slow outcomes that earlier revisions needed."""
+
+    @property
+    def count(self) -> int:
+        """The number of labels in the history, without those of rows selected for review."""
+        return round(self.history.rows.sum())
+
+    @property
+    def labelled_until(self) -> float:
+        """The time of the latest prediction that has such a label."""
+        return float(self.history.ends[self.history.rows > 0].max(initial=0))
+
+    @property
+    def wait(self) -> float:
+        """The seconds after which labels of every kind have arrived, or 0 if delays are alike."""
+        return max(self.delays.compute_wait(), self.inherited_wait)
 
     def add(
         self, reference: Reference, new: Sequence[LabelledAnswer], arrivals: Arrivals, now: float
@@ -92,7 +111,9 @@ class Labels(BaseModel):
             known = np.zeros((len(self.history.rows), 2 * further.shape[1]))
         history = self.history.model_copy(update={"sums": np.hstack([self.history.sums, known])})
         history = history.discard_future(arrived_at) if now else history
-        behind = np.maximum(history.ends[history.rows > 0].max(initial=0) - times, 0)
+        behind = np.maximum(
+            history.ends[history.rows > 0].max(initial=self.horizon or 0) - times, 0
+        )
         parts = [one * mask[:, None] for one in (sums, further) for mask in (is_fair, ~is_fair)]
         history = history.add(times, np.hstack(parts))
         both, measures = np.hsplit(history.sums, [2 * sums.shape[1]])
@@ -104,7 +125,9 @@ class Labels(BaseModel):
             measures=measures,
             layout=plan.layout,
             batches=batches.add(times, np.column_stack([paces > 0, paces])),
-            delays=self.delays.add(kinds[is_fair], behind[is_fair]),
+            delays=self.delays.add(kinds[is_fair], behind[is_fair], times[is_fair]),
+            horizon=self.horizon,
+            inherited_wait=self.inherited_wait,
             arrived_at=arrived_at,
             longest_pause=max(self.longest_pause, pause),
             has_confidences=self.has_confidences or any(a.confidence is not None for a in new),
@@ -166,9 +189,16 @@ class Labels(BaseModel):
         if history.rows.sum() < MIN_ROWS:
             few = _describe_few(history.rows.sum(), selected[:, ROWS].sum())
             return Sample(history, few.add_note(note))
-        wait = self.delays.compute_wait() if unlabelled > 0 else 0
-        sample = _select_settled(history, wait, note) if wait else Sample(history, note=note)
+        wait = self.wait if unlabelled > 0 else 0
+        sample = (
+            _describe_settled(self._select_settled(history), wait, note)
+            if wait
+            else Sample(history, note=note)
+        )
         return sample._replace(measures=self._select_measures(plan, sample.history, weights))
+
+    def _select_settled(self, history: History) -> History:
+        return history.select(history.ends <= max(history.ends[0], self.horizon or 0) - self.wait)
 
     def _select_measures(self, plan: Plan, windows: History, weights: Floats) -> History:
         if not plan.measures or self.layout != plan.layout:
@@ -188,7 +218,7 @@ class Labels(BaseModel):
         expected_others = rows * (1 - recall.rows / plan.measures[0].rows)
         if expected_others < MISSED_LABELS or positives < rows * (NEARLY_ALL if is_minority else 1):
             return None
-        settled = whole.select(whole.ends <= whole.ends[0] - self.delays.compute_wait())
+        settled = self._select_settled(whole)
         gap = Gap(
             "MissingClass",
             f"{positives:,.0f} of {rows:,.0f} labels are of class {recall.subject!r}, so only its"
@@ -238,8 +268,7 @@ def _describe_weights(selected: Floats, weights: Floats) -> str:
     )
 
 
-def _select_settled(history: History, wait: float, note: str) -> Sample:
-    settled = history.select(history.ends <= history.ends[0] - wait)
+def _describe_settled(settled: History, wait: float, note: str) -> Sample:
     why = (
         "Some outcomes get their labels sooner than others, so predictions are evaluated after"
         f" {format_span(wait)}."

@@ -5,6 +5,7 @@ from typing import Final
 import numpy as np
 from scipy.special import betainc
 from sluice_package.shares import Floats
+from sluice_package.variation import DAY
 
 from sluice_monitor.performance.alarm import TINY
 from sluice_monitor.performance.history import History
@@ -28,7 +29,10 @@ def check_selection(sample: Sample, plan: Plan, predicted: History) -> Sample:
         return sample
     if predicted.sums.shape[1] != len(plan.groups) + 1:
         return sample._replace(bias=_NOT_COUNTED)
-    seen, expected, served = _count_stretches(sample.measures, plan, predicted)
+    # late labels can be older than the predictions that are still counted
+    covered = sample.measures.ends >= predicted.starts[-1] - DAY
+    labels = sample.measures.select(covered) if covered.any() else sample.measures
+    seen, expected, served = _count_stretches(labels, plan, predicted)
     is_short = _is_short(seen, expected) & (seen < SLIGHT * served)
     if sample.has_only_positives:
         gap = _check_positives(sample, plan, is_short, served)

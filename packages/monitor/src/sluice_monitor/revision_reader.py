@@ -1,0 +1,228 @@
+"""Updates the state of one revision with its summaries and labels in the ledger."""
+
+import hashlib
+import logging
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+
+from pydantic import ValidationError
+from sluice_core.api.modelmonitor import DriftPoint, Signal
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryPage
+from sluice_ledger.queries import ArmOutcomesQuery
+from sluice_package.reference import Reference
+from sluice_package.summary import Summary
+from sluice_package.variation import HOUR
+
+from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
+from sluice_monitor.deployment import Deployment, list_ledger_revisions
+from sluice_monitor.drift import DriftChecker, DriftReport
+from sluice_monitor.event_clock import is_later_period
+from sluice_monitor.performance.check import evaluate_labels, update_performance
+from sluice_monitor.performance.segments import key_by_column
+from sluice_monitor.state import MonitorState, extend_history
+from sluice_monitor.terms import choose_terms
+
+MAX_PAGES: Final = 20
+"""The page limit for summaries and labels per check, so a backlog blocks no other deployment."""
+MAX_WINDOW_SECONDS: Final = HOUR / 2
+CORRECTION_SECONDS: Final = 900
+"""How often to look for corrections while labels show no problem. It sums all of their counts."""
+_OF_LABELS: Final = frozenset({Signal.DECAY, Signal.LABEL_SHIFT})
+
+_log = logging.getLogger(__name__)
+
+
+class RevisionReader:
+    """Reads one revision under one spec. `check` may raise a `LedgerError`."""
+
+    def __init__(self, ledger: Ledger, deployment: Deployment, state: MonitorState) -> None:
+        self._ledger, self._spec, self.state = ledger, deployment.spec, state
+        self._name, self._revisions = deployment.name, list_ledger_revisions(state.revision)
+        self._model: tuple[Reference, DriftChecker] | None = None
+        self.terms = choose_terms(state.server)
+        self._compared_at = 0.0
+        self.is_behind = False
+        """Whether the last check left data unread."""
+
+    def check(self, now: datetime) -> Assessment:
+        """Read new data and return its assessment."""
+        self.is_behind = False
+        if self._model and self._has_new_baseline(self._model[0]):
+            self._model = None
+        self._model = self._model or self._load_reference()
+        if self._model is None:
+            return assess_unknown(
+                "NoReference",
+                f"No model server of {self.state.revision} has reported to the ledger yet; if this"
+                " persists, check that the servers are up to date and have a ledger configured",
+            )
+        (reference, checker), state = self._model, self.state
+        is_replaced = state.performance.labels.horizon is not None
+        if not (state.logs and is_replaced):  # it would page through the logs of all successors
+            self.is_behind = self._read_summaries(reference, checker, now.timestamp())
+        if self.is_behind:
+            return assess_unknown("CatchingUp", "Catching up on earlier traffic in the ledger")
+        self.is_behind = max(self._read_labels(reference, one) for one in self._revisions)
+        if is_replaced and state.performance.settles_at:
+            state.performance = evaluate_labels(state.performance, reference, self._spec)
+        report = checker.report(state.drift)
+        _note_history(state, report, state.pauses.last_row_at)
+        found = assess_data(state, reference, report, self._spec, self.terms)
+        if reference.contract.classes and self._read_corrections(found, now.timestamp()):
+            state.performance = state.performance.discard_labels()
+            found = assess_data(state, reference, report, self._spec, self.terms)
+        major = (one.signal for one in found.alarms if not one.is_minor)
+        state.has_major_decay = Signal.DECAY in major
+        return found
+
+    def _load_reference(self) -> tuple[Reference, DriftChecker] | None:
+        if self.state.logs and (server := self.state.server):
+            reference = self.state.logs.build_reference(server)
+        elif found := self._ledger.get_document(
+            DocumentKey(
+                kind=DocumentKind.REFERENCE, deployment=self._name, name=self.state.revision
+            )
+        ):
+            reference = Reference.model_validate_json(found.body)
+        else:
+            return None
+        checker = DriftChecker(reference, self._spec, self.terms)
+        bins = reference.model_dump_json(include={"inputs", "answers"})
+        digest = hashlib.sha256(bins.encode()).hexdigest()
+        if digest != self.state.bins_digest:
+            self.state.drift, self.state.bins_digest = checker.start(self.state.drift), digest
+            if not self.state.logs:  # its bins appear later, and its labels stay valid
+                self.state.performance = self.state.performance.restart()
+        return reference, checker
+
+    def _has_new_baseline(self, reference: Reference) -> bool:
+        used = [bool(reference.answers), bool(reference.performance)]
+        return self.state.logs is not None and list(map(bool, self.state.logs.known)) != used
+
+    def _read_page(self, reference: Reference) -> SummaryPage:
+        state = self.state
+        if state.logs is None:
+            return self._ledger.read_summaries(self._name, state.revision, state.summary_cursor)
+        if self._has_new_baseline(reference):
+            return SummaryPage(bodies=(), cursor=state.summary_cursor, has_more=True)
+        page = self._ledger.read_predictions(self._name, state.summary_cursor)
+        return state.logs.summarize(page, state.revision, reference)
+
+    def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:
+        """Read new summaries, and return whether more remain."""
+        state = self.state
+        for _ in range(MAX_PAGES):
+            page = self._read_page(reference)
+            for window in _merge_windows(self._parse_summaries(page.bodies, checker, now)):
+                self._add_window(window, reference, checker)
+                if now - window.end > MAX_WINDOW_SECONDS:
+                    _note_history(state, checker.report(state.drift), window.end)
+            state.summary_cursor = page.cursor
+            if not page.has_more:
+                return False
+        return True
+
+    def _add_window(self, window: Summary, reference: Reference, checker: DriftChecker) -> None:
+        state, spec = self.state, self._spec
+        timing = state.clock.advance(window)
+        state.clock, state.drift = timing.clock, checker.update(state.drift, timing.stretched)
+        if timing.replayed_seconds is not None:
+            state.performance = state.performance.add_replay(window, timing.replayed_seconds)
+        state.performance = update_performance(
+            state.performance, reference, spec, timing.arrived, ()
+        )
+        state.rows += window.rows
+
+    def _parse_summaries(
+        self, bodies: Iterable[str], checker: DriftChecker, now: float
+    ) -> Iterator[Summary]:
+        """Yield the valid summaries, shifted so that none ends after `now`."""
+        state = self.state
+        for body in bodies:
+            summary = _parse_summary(body)
+            if summary is None or not checker.fits(summary):
+                _log.warning(
+                    "%s: skipped a traffic summary that does not match the model's profile",
+                    state.revision,
+                )
+                state.unreadable_at, self._model = now, None  # there may be a new reference
+                continue
+            ahead = max(summary.end - now, 0)
+            start, end = summary.start - ahead, summary.end - ahead
+            state.pauses = state.pauses.add_rows(min(max(end, state.pauses.last_row_at), now))
+            yield summary.model_copy(update={"start": start, "end": end})
+
+    def _read_labels(self, reference: Reference, revision: str) -> bool:
+        """Read new labels, and return whether more remain."""
+        state, spec = self.state, self._spec
+        for _ in range(MAX_PAGES):
+            page = self._ledger.read_labelled(
+                self._name, revision, state.label_cursors.get(revision, 0)
+            )
+            if answers := key_by_column(page.answers, reference, state.revision):
+                state.performance = update_performance(
+                    state.performance, reference, spec, Summary(), answers
+                )
+            state.label_cursors[revision] = page.cursor
+            if state.logs:
+                state.logs.add_labels(page.answers, is_classifier=bool(reference.contract.classes))
+            if self._has_new_baseline(reference):
+                return True
+            if not page.has_more:
+                return False
+        return True
+
+    def _read_corrections(self, found: Assessment, now: float) -> bool:
+        """Return whether corrections have invalidated the labels that were read."""
+        state, corrections = self.state, self.state.performance.corrections
+        is_due = abs(now - self._compared_at) >= CORRECTION_SECONDS or any(
+            one.alarm or one.is_suspected for one in found.findings if one.signal in _OF_LABELS
+        )
+        for revision in filter(state.label_cursors.get, self._revisions):
+            query = ArmOutcomesQuery(deployment=self._name, revision=revision, cursor=0)
+            cursor = corrections.get_cursor(revision)
+            whole = self._ledger.query(query) if is_due and cursor else None
+            corrections = corrections.add(
+                revision, self._ledger.query(replace(query, cursor=cursor))
+            )
+            if whole:
+                corrections, self._compared_at = corrections.compare(revision, whole), now
+        state.performance = state.performance.model_copy(update={"corrections": corrections})
+        return corrections.is_large(self._spec.min_decay)
+
+
+def _note_history(state: MonitorState, report: DriftReport, at: float) -> None:
+    """Add a history point for the rows that no point covers yet."""
+    if rows := state.rows - sum(point.rows for point in state.history):
+        point = DriftPoint(
+            at=datetime.fromtimestamp(at, UTC),
+            rows=rows,
+            impact=round(report.impact, 4),
+            alarm=any(column.alarm for column in report.inputs),
+        )
+        state.history = extend_history(state.history, point)
+
+
+def _parse_summary(body: str) -> Summary | None:
+    try:
+        return Summary.model_validate_json(body)
+    except ValidationError:
+        return None
+
+
+def _merge_windows(summaries: Iterable[Summary]) -> Iterator[Summary]:
+    """Merge summaries, usually into one window. A backlog or replay is split by time."""
+    window: Summary | None = None
+    for summary in summaries:
+        if window and (
+            abs(summary.end - window.start) > MAX_WINDOW_SECONDS
+            or is_later_period(window, summary, MAX_WINDOW_SECONDS)
+        ):
+            yield window
+            window = None
+        window = window.merge(summary) if window else summary
+    if window:
+        yield window
