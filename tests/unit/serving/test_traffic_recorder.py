@@ -150,7 +150,7 @@ def test_training_rows_land_in_the_bins_of_training_however_they_are_sent(world)
     assert world.total().inputs == {one.name: trained[one.name].counts for one in columns}
 
 
-def test_live_predictions_and_rejections_are_counted_but_mirrored_ones_are_not(world):
+def test_live_predictions_and_rejections_are_counted_apart_from_mirrored_ones(world):
     digest = loan_package(world.package)
     copy = {"parameters": {"headers": {"x-sluice-mirror": "1"}}}
     unfit = request_of(loans(3).assign(age=4))
@@ -165,6 +165,9 @@ def test_live_predictions_and_rejections_are_counted_but_mirrored_ones_are_not(w
     total = world.total()
     assert (total.rows, total.refused, total.refused_columns) == (5, 3, {"amount": 3, "age": 3})
     assert sum(map(sum, total.confidences.values())) == 5
+    with world.open() as ledger:
+        mirrored = ledger.read_summaries("loans", f"{world.who['revision']}.shadow", 0).bodies
+    assert [Summary.model_validate_json(one).rows for one in mirrored] == [1]
     assert world.reference().digest == digest
     assert world.metric("sluice_summary_dropped_total") == 0
 

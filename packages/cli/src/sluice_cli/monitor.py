@@ -130,6 +130,9 @@ def _render_status(status: MonitorStatus, *, is_outdated: bool) -> Iterator[Rend
         yield render_table(wording.SEGMENT_HEAD, segments)
         if (rest := status.segment_count - len(segments)) > 0:
             yield Text(f"segments not shown: {rest}", "dim")
+    if earlier := wording.format_earlier(status):
+        yield ""
+        yield render_table(wording.EARLIER_HEAD, earlier)
     yield from _render_skew(status)
 
 

@@ -19,6 +19,11 @@ DOCUMENT_DAYS: Final = 400
 """Days to keep a document after the last write or summary, enough for a model run yearly."""
 
 
+def name_shadow_revision(revision: str) -> str:
+    """Return the revision name for summaries of mirrored requests, which were not served."""
+    return f"{revision}.shadow"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SummaryRecord:
     """Counts of the predictions that one process made for one revision over a period."""

@@ -121,6 +121,8 @@ class DriftTest:
 
     Traffic may be any mixture of both, so a share between the two baselines has not moved.
     """
+    proven_counts: tuple[int, ...] = ()
+    """Counts of the traffic on which the model was proven, which is such a baseline too."""
     row_weight: float = 1
     """The maximum weight of a row, relative to an independent row."""
     allows_seasons: bool = False
@@ -266,10 +268,10 @@ class DriftTest:
 
     @cached_property
     def _baselines(self) -> Floats:
-        """Return the counts expected of new rows, then those of the training rows if known."""
-        fresh, own = self.bins.counts, self.own_counts
-        has_own = len(own) == len(fresh) and any(own)
-        return np.array([fresh, own] if has_own else [fresh], dtype=np.float64)
+        """Return the counts expected of new rows, then those of the other baselines."""
+        fresh, others = self.bins.counts, (self.own_counts, self.proven_counts)
+        known = (one for one in others if len(one) == len(fresh) and any(one))
+        return np.array([fresh, *known], dtype=np.float64)
 
     @cached_property
     def _expected(self) -> Floats:

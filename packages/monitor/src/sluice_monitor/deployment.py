@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Self
 
 from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_core.api.metric import METRICS, Family
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.server import Server
 from sluice_core.api.status import GovernanceStatus, ModelDeploymentStatus, RevisionStatus
@@ -22,6 +23,8 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
+
+from sluice_monitor.proven_traffic import Proof
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +47,8 @@ class Deployment:
     governance: GovernanceStatus | None = None
     overturned: str = ""
     """How late labels contradict the promotion of the stable revision."""
+    proof: Proof | None = None
+    """How the stable revision's quality was proven, until the next rollout starts."""
     releases: tuple[tuple[RevisionStatus, datetime], ...] = ()
     """The promotions that the status records and that were not undone, oldest first."""
 
@@ -75,6 +80,7 @@ class Deployment:
             stable=stable,
             previous=status.previous.name if status.previous else "",
             promoted_at=promoted_at,
+            proof=_find_proof(status),
             releases=(*_list_replaced(status, stable), (stable, promoted_at)),
             challenger="" if challenger == stable.name else challenger,
             is_on_trial=status.candidate is not None,
@@ -112,6 +118,18 @@ class Deployment:
             },
             "spec": {"deployment": self.name, **spec},
         }
+
+
+def _find_proof(status: ModelDeploymentStatus) -> Proof | None:
+    is_last = status.history and status.history[-1].outcome == "Promoted"
+    if status.candidate or not (status.previous or is_last):
+        return None  # the gates belong to another revision
+    quality = {name.value for name, one in METRICS.items() if one.family is Family.QUALITY}
+    safe = [one for one in status.gates if one.metric in quality and one.verdict == "Safe"]
+    if not safe:
+        return None
+    is_live = any(one.samples and not one.from_backtest for one in safe)
+    return Proof.LIVE if is_live else Proof.BACKTEST
 
 
 def _list_replaced(

@@ -24,6 +24,7 @@ from sluice_monitor.drift_message import (
 from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
 from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
+from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.terms import PACKAGE, Terms
 
 INPUT_SHARE: Final = 0.4
@@ -80,7 +81,13 @@ class DriftReport:
 class DriftChecker:
     """The drift tests of one model, which share the false alarm budget of its spec."""
 
-    def __init__(self, reference: Reference, spec: Monitor, terms: Terms = PACKAGE) -> None:
+    def __init__(
+        self,
+        reference: Reference,
+        spec: Monitor,
+        terms: Terms = PACKAGE,
+        proven: ProvenTraffic | None = None,
+    ) -> None:
         self._reference, self._spec, self._terms = reference, spec, terms
         budget, variation = spec.false_alarms_per_month, reference.variation
         answer_swings = {name: _widen(swings) for name, swings in variation.answers.items()}
@@ -89,6 +96,7 @@ class DriftChecker:
             (Part.ANSWERS, reference.answers, answer_swings, ANSWER_SHARE),
         )
         own = {Part.INPUTS: reference.training_inputs, Part.ANSWERS: variation.training_answers}
+        rollout = _get_counts(proven.counts if proven else Summary())
         self._tests = {
             part: {
                 name: DriftTest(
@@ -97,6 +105,9 @@ class DriftChecker:
                     min_size=spec.min_drift,
                     swings=swings.get(name, ()),
                     own_counts=own[part].get(name, ()),
+                    proven_counts=proven.select(bins, tuple(rollout[part].get(name, ())))
+                    if proven
+                    else (),
                     allows_seasons=part is Part.INPUTS and not swings,
                 )
                 for name, bins in columns.items()
@@ -199,6 +210,9 @@ class DriftChecker:
         if not is_input and name == CONFIDENCE and isinstance(bins, NumberBins):
             # The sketch rounds the last edge up, but no probability exceeds 1.
             bins = bins.model_copy(update={"edges": tuple(min(edge, 1) for edge in bins.edges)})
+        where = self._terms.in_training if is_input else self._terms.on_holdout
+        if self._tests[part][name].proven_counts:
+            where += " or in the rollout"
         return ColumnStatus(
             name=name,
             alarm=bool(column.alarm) and not is_ignored and not self._is_warming_up(column),
@@ -206,9 +220,7 @@ class DriftChecker:
             rows=change.rows,
             change=round(change.size, 4),
             importance=round(importance, 4) if is_input else 0,
-            message=format_change(
-                change, self._terms.in_training if is_input else self._terms.on_holdout, examples
-            ),
+            message=format_change(change, where, examples),
             bins=bins.names,
             expected=change.baseline.round(4).tolist(),
             observed=(change.counts / change.rows).round(4).tolist(),
@@ -257,7 +269,7 @@ class DriftChecker:
                 " Retrain the model, or extend monitor.ignoreColumns"
             )
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
-        note += self._format_seasonal(state) + self._format_uncompared()
+        note += self._format_proven() + self._format_seasonal(state) + self._format_uncompared()
         if harmless := [one for one in inputs if one.informational]:
             message = (
                 f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
@@ -267,6 +279,13 @@ class DriftChecker:
             return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
         message = f"No input has drifted ({len(names - ignored)} checked){note}"
         return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
+
+    def _format_proven(self) -> str:
+        names = [name for name, test in self._tests[Part.INPUTS].items() if test.proven_counts]
+        return bool(names) * (
+            "; the model passed its quality gates while these inputs differed from training, so"
+            f" that traffic counts as normal: {format_names(names)}"
+        )
 
     def _format_seasonal(self, state: DriftState) -> str:
         tests, columns = self._tests[Part.INPUTS], state.columns[Part.INPUTS]

@@ -22,6 +22,7 @@ from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
 from sluice_monitor.performance.check import evaluate_labels, update_performance
 from sluice_monitor.performance.segments import key_by_column
+from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.state import MonitorState, extend_history
 from sluice_monitor.terms import choose_terms
 
@@ -60,8 +61,13 @@ class RevisionReader:
                 " persists, check that the servers are up to date and have a ledger configured",
             )
         (reference, checker), state = self._model, self.state
+        if state.proven and state.proven.cursors:
+            self.is_behind = self._read_rollout(state.proven, checker)
+            checker = DriftChecker(reference, self._spec, self.terms, state.proven)
+            self._model = reference, checker
         is_replaced = state.performance.labels.horizon is not None
-        if not (state.logs and is_replaced):  # it would page through the logs of all successors
+        # a replaced version would page through the logs of all its successors
+        if not (self.is_behind or (state.logs and is_replaced)):
             self.is_behind = self._read_summaries(reference, checker, now.timestamp())
         if self.is_behind:
             return assess_unknown("CatchingUp", "Catching up on earlier traffic in the ledger")
@@ -89,7 +95,7 @@ class RevisionReader:
             reference = Reference.model_validate_json(found.body)
         else:
             return None
-        checker = DriftChecker(reference, self._spec, self.terms)
+        checker = DriftChecker(reference, self._spec, self.terms, self.state.proven)
         bins = reference.model_dump_json(include={"inputs", "answers"})
         digest = hashlib.sha256(bins.encode()).hexdigest()
         if digest != self.state.bins_digest:
@@ -97,6 +103,23 @@ class RevisionReader:
             if not self.state.logs:  # its bins appear later, and its labels stay valid
                 self.state.performance = self.state.performance.restart()
         return reference, checker
+
+    def _read_rollout(self, proven: ProvenTraffic, checker: DriftChecker) -> bool:
+        """Read the summaries from before the promotion, and return whether more remain."""
+        promoted_at = self.state.since.timestamp()
+        for _ in range(MAX_PAGES):
+            name, cursor = next(iter(proven.cursors.items()))
+            page = self._ledger.read_summaries(self._name, name, cursor)
+            summaries = filter(None, map(_parse_summary, page.bodies))
+            before = [one for one in summaries if one.end <= promoted_at and checker.fits(one)]
+            for summary in before:
+                proven.add(summary)
+            proven.cursors[name] = page.cursor
+            if not (page.has_more and before):
+                del proven.cursors[name]
+            if not proven.cursors:
+                return False
+        return True
 
     def _has_new_baseline(self, reference: Reference) -> bool:
         used = [bool(reference.answers), bool(reference.performance)]

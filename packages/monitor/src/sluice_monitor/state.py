@@ -20,6 +20,7 @@ from sluice_monitor.logged import LogBaseline
 from sluice_monitor.performance.anchors import Anchors
 from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.kpi import KpiState
+from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.silence import Pauses
 
 _log = logging.getLogger(__name__)
@@ -76,6 +77,7 @@ class MonitorState(BaseModel):
     """When a summary that does not match the reference last arrived."""
     clock: EventClock = EventClock()
     drift: DriftState = DriftState()
+    proven: ProvenTraffic | None = None
     performance: PerformanceState = PerformanceState()
     kpis: dict[str, KpiState] = Field(default_factory=dict)
     pauses: Pauses = Pauses()

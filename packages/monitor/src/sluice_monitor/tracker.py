@@ -6,7 +6,7 @@ from typing import Final
 from sluice_core.api.monitor import MonitoredKpi
 from sluice_core.api.server import Server
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, name_shadow_revision
 from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
 from sluice_package.review_policy import ReviewPolicy
 
@@ -16,6 +16,7 @@ from sluice_monitor.earlier import add_earlier
 from sluice_monitor.earlier_reader import EarlierReader
 from sluice_monitor.logged import LogBaseline
 from sluice_monitor.performance.kpi import KpiState, update_kpi
+from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.revision_reader import RevisionReader
 from sluice_monitor.state import MonitorState, parse_state
 
@@ -37,6 +38,13 @@ class Tracker:
         if deployment.logged:
             self.state = _prepare_logs(self.state, deployment.logged)
         self.state.model, self.state.server = deployment.model, deployment.stable.server
+        if deployment.proof and not (
+            self.state.bins_digest or self.state.proven or self.state.logs
+        ):
+            names = (name_shadow_revision(self.state.revision), self.state.revision)
+            self.state.proven = ProvenTraffic(
+                proof=deployment.proof, cursors=dict.fromkeys(names, 0)
+            )
         self._stable = RevisionReader(ledger, deployment, self.state)
         self.terms = self._stable.terms
         set_review_policy(ledger, deployment)

@@ -141,6 +141,7 @@ class MonitorReport:
             wording.COLUMN_HEAD: columns + wording.format_answers(status.answers),
             wording.FIGURE_HEAD: wording.format_figures(status),
             wording.SEGMENT_HEAD: wording.format_segments(status),
+            wording.EARLIER_HEAD: wording.format_earlier(status),
             wording.SKEW_HEAD: wording.format_skew(status),
             wording.SKEW_EXAMPLE_HEAD: wording.format_skew_examples(status),
         }

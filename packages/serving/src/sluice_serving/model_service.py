@@ -287,6 +287,8 @@ class ModelService:
             self.recorder.record(answered)
         if (traffic := self._select_traffic(identity)) is not None:
             traffic.record(answered, rows.columns, rows.features, rows.extras)
+        elif mirrored and self.traffic:
+            self.traffic.record_mirrored(answered, rows.columns)
         if rows.features and self.traffic and self.traffic.features:
             self.traffic.features.record(answered, rows.features)
 

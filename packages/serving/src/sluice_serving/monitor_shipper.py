@@ -11,7 +11,13 @@ from math import inf
 
 from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
+from sluice_ledger.monitoring import (
+    DocumentKey,
+    DocumentKind,
+    ReviewRow,
+    SummaryRecord,
+    name_shadow_revision,
+)
 from sluice_ledger.shipper import backoff_seconds
 from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_package.reference import Reference
@@ -57,6 +63,8 @@ class MonitorShipper:
         self._settings = settings
         self._reference = reference
         self._summaries = summaries
+        self.mirrored = SummaryQueue()
+        """Summaries of mirrored requests, which become a baseline if the model is promoted."""
         self._sampler = sampler
         self._reviews: list[ReviewRow] = []
         self._metrics = MonitorMetrics(settings.deployment, settings.revision)
@@ -148,11 +156,15 @@ class MonitorShipper:
                 self._reviews = []
 
     def _append_summaries(self, ledger: Ledger) -> None:
-        while outgoing := self._summaries.peek():
+        self._drain(ledger, self._summaries, self._settings.revision)
+        self._drain(ledger, self.mirrored, name_shadow_revision(self._settings.revision))
+
+    def _drain(self, ledger: Ledger, summaries: SummaryQueue, revision: str) -> None:
+        while outgoing := summaries.peek():
             record = SummaryRecord(
                 summary_id=outgoing.summary_id,
                 deployment=self._settings.deployment,
-                revision=self._settings.revision,
+                revision=revision,
                 body=outgoing.summary.model_dump_json(),
             )
             try:
@@ -160,7 +172,7 @@ class MonitorShipper:
             except RefusedError as error:
                 self._metrics.dropped.inc(outgoing.summary.rows + outgoing.summary.refused)
                 logger.warning("Dropped a traffic summary that the ledger rejected: %s", error)
-            self._summaries.acknowledge()
+            summaries.acknowledge()
 
     def _append_reviews(self, ledger: Ledger) -> None:
         while rows := self._reviews or self._sampler.take():

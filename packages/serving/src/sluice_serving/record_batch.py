@@ -209,7 +209,9 @@ def record_traffic(service: ModelService, batch: RecordBatch, scored: ScoredBatc
         answered = AnsweredRequest(
             "", mirrored, predicted.answer, now, records=records, row_subjects=predicted.subjects
         )
-        if not mirrored:
+        if mirrored:
+            traffic.record_mirrored(answered, predicted.columns)
+        else:
             traffic.record(answered, predicted.columns, predicted.features, predicted.extras)
         if predicted.features and traffic.features:
             traffic.features.record(answered, predicted.features)

@@ -34,6 +34,8 @@ BATCH_ROWS = 200
 """A batch with this many rows is summarized at the next tick."""
 PORTION_ROWS = 30_000
 """A batch with this many rows is summarized immediately, as a larger one would delay requests."""
+MIRRORED_ROWS = 5000
+"""The mirrored rows that are summarized in each interval."""
 SUMMARY_SECONDS = 55.0
 """The minimum interval between small summaries. The first rows after a pause do not wait."""
 LOCAL_SUMMARY_SECONDS = 3.0
@@ -80,6 +82,7 @@ class TrafficRecorder:
         self._interval = LOCAL_SUMMARY_SECONDS if is_local else SUMMARY_SECONDS
         self._due = 0.0
         self._batch = TrafficBatch()
+        self._mirrored, self._mirrored_due = TrafficBatch(), 0.0
         self._lock = threading.Lock()
         self._wake = threading.Event()
         self._closing = threading.Event()
@@ -110,6 +113,12 @@ class TrafficRecorder:
                 if self._batch.rows >= PORTION_ROWS:
                     self._wake.set()
 
+    def record_mirrored(self, answered: AnsweredRequest, columns: Columns) -> None:
+        """Add a mirrored request, unless this interval's sample of them is already large."""
+        with self._lock:
+            if self._mirrored.rows < MIRRORED_ROWS:
+                self._mirrored.add_answered(answered, columns)
+
     def record_refusal(self, rows: int, fields: Iterable[str], at: float) -> None:
         """Count a rejected request, ignoring field names that are not in the contract."""
         with self._lock:
@@ -120,6 +129,7 @@ class TrafficRecorder:
 
     def count(self, now: float) -> None:
         """Summarize the buffered rows if due at the monotonic time `now`. Never raises."""
+        self._count_mirrored(now)
         with self._lock:
             batch = self._batch
             is_due = batch.rows >= BATCH_ROWS or now >= self._due or self._closing.is_set()
@@ -150,6 +160,17 @@ class TrafficRecorder:
             logger.error(
                 "Dropped traffic summaries that could not be sent to the ledger (rows: %d)", lost
             )
+
+    def _count_mirrored(self, now: float) -> None:
+        with self._lock:
+            batch = self._mirrored
+            if not (batch.rows and (now >= self._mirrored_due or self._closing.is_set())):
+                return
+            self._mirrored, self._mirrored_due = TrafficBatch(), now + self._interval
+        try:
+            self.shipper.mirrored.add(batch.summarize(self._reference))
+        except Exception as error:  # noqa: BLE001 - as for served rows
+            self._trace.note("Could not summarize mirrored traffic for the monitor", error)
 
     def _run_counter(self) -> None:
         while not self._closing.is_set():

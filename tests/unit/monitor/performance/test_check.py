@@ -291,7 +291,7 @@ def test_alarms_begin_and_end_after_the_clock_has_jumped(watch, rng, jump):
 def test_the_state_stays_small(watch, rng):
     for seconds in [DAY] * 300 + [HOUR] * 72 + [1] * 200:
         watch.play(draw_classes(rng, 100), seconds)
-    assert len(watch.state.model_dump_json()) < 40_000
+    assert len(watch.state.model_dump_json()) < 50_000
     assert len(watch.report().figure.measured) == 48
 
 

@@ -32,6 +32,8 @@ from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import find_calibration
 from sluice_monitor.performance.segments import Segments, add_segment_decay
 from sluice_monitor.performance.selection import check_selection
+from sluice_monitor.performance.skill import SkillTest, add_negatives
+from sluice_monitor.performance.split import choose_split
 from sluice_monitor.terms import PACKAGE, Terms
 
 NO_HOLDOUT: Final = Gap(
@@ -61,6 +63,7 @@ class PerformanceState(BaseModel):
     replays: Replays = Replays()
     decay: AlarmState = AlarmState()
     shift: AlarmState = AlarmState()
+    skill: AlarmState = AlarmState()
     segments: Segments = Segments()
     objective: ObjectiveState = ObjectiveState()
     corrections: Corrections = Corrections()
@@ -166,6 +169,8 @@ def evaluate_labels(
         decay = evidence.compare_losses().update(decay)
         shift = evidence.compare_outcomes().update(shift)
         segments = segments.update_alarms(reference, evidence)
+    if skill := _build_skill_test(state, reference, sample, evidence):
+        state = state.model_copy(update={"skill": skill.update(state.skill)})
     check = ObjectiveCheck(state=objective, plan=plan, sample=sample, evidence=evidence)
     return state.model_copy(
         update={"decay": decay, "shift": shift, "segments": segments, "objective": check.update()}
@@ -195,7 +200,11 @@ def report_performance(
     else:
         decay, shift = _judge(state, evidence, sample.note)
     check = ObjectiveCheck(state=state.objective, plan=plan, sample=sample, evidence=evidence)
-    decay = check.add_to(decay, has_recovered=bool(state.decay.cleared_at))
+    decay = check.add_to(
+        decay, has_recovered=bool(state.decay.cleared_at or state.skill.cleared_at)
+    )
+    if state.skill.alarm and (skill := _build_skill_test(state, reference, sample, evidence)):
+        decay = skill.add_to(decay, state.skill)
     if decay.alarm is False and (pause := state.labels.check_pause(state.answers.latest_at)):
         decay = _report_gap(Signal.DECAY, pause)
     doubt = _doubt_segments(state, evidence, sample)
@@ -223,7 +232,7 @@ def _select_sample(
     if gap := state.corrections.check(state.now):
         return Sample(History(), gap)
     sample = state.labels.select_sample(reference, spec, state.answers.history)
-    is_alarm = bool(state.decay.alarm or state.objective.reported)
+    is_alarm = bool(state.decay.alarm or state.skill.alarm or state.objective.reported)
     if sample.gap is None or sample.gap.reason == TOO_FEW_LABELS:
         gap = check_one_class(sample.history, reference, plan.objective, is_alarm=is_alarm)
         sample = Sample(History(), gap) if gap else sample
@@ -276,6 +285,31 @@ def _build_evidence(
         replays=state.replays,
         parts=1 + bool(reference.segments) + has_measures,
         terms=terms,
+    )
+
+
+def _build_skill_test(
+    state: PerformanceState, reference: Reference, sample: Sample, evidence: Evidence
+) -> SkillTest | None:
+    plan, tables = build_plan(reference), state.labels.tables
+    split = choose_split(reference, plan.objective)
+    tables = tables.select((tables.rows > 0) & (tables.ends <= sample.history.ends.max(initial=-1)))
+    if split is None or not len(tables.rows):
+        return None
+    if sample.has_only_positives:
+        is_flag = split.limit is None and split.subject == plan.objective.positive
+        if sample.bias or not (
+            is_flag and split.subject in plan.groups and len(sample.measures.rows)
+        ):
+            return None
+        tables = add_negatives(tables, state.objective.predicted, plan.groups.index(split.subject))
+    elif sample.gap:
+        return None
+    return SkillTest(
+        split=split,
+        history=tables,
+        overall=evidence.compare_losses(),
+        depends_on_day=bool(evidence.correlations.any()),
     )
 
 

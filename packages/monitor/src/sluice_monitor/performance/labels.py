@@ -24,6 +24,7 @@ from sluice_monitor.performance.scores import (
     find_calibration,
     score_answers,
 )
+from sluice_monitor.performance.split import choose_split
 
 PAUSE_FACTOR: Final = 3
 """Labels count as stopped after this multiple of their longest gap, and at least one day."""
@@ -71,6 +72,8 @@ class Labels(BaseModel):
     """Batch labels and the seconds that they represent, in the same windows as `history`."""
     measures: Array = np.zeros((0, 0))
     """The columns of `Plan.score` twice, like those of `history` and for the same windows."""
+    tables: History = History()
+    """The columns of `Split.count`, for the rows that were not selected for review."""
     layout: tuple[str, ...] = ()
     delays: Delays = Delays()
     arrived_at: float = 0
@@ -120,7 +123,13 @@ class Labels(BaseModel):
         pause = now - self.arrived_at if self.arrived_at else 0
         batches = self.batches.discard_future(arrived_at) if now else self.batches
         paces = arrivals.find_paces(times)
+        tables = self.tables.discard_future(arrived_at) if now else self.tables
+        if split := choose_split(reference, plan.objective):
+            tables = tables.add(
+                times, split.count(new) * (is_fair & (sums[:, UNREADABLE] == 0))[:, None]
+            )
         return Labels(
+            tables=tables,
             history=history.model_copy(update={"sums": both}),
             measures=measures,
             layout=plan.layout,

@@ -28,6 +28,7 @@ SIGNAL_HEAD = ("signal", "state", "finding")
 COLUMN_HEAD = ("column", "state", "drift", "importance", "largest difference")
 FIGURE_HEAD = ("metric", "value (90% interval)", "expected", "rows", "as of")
 SEGMENT_HEAD = ("column", "segment", "state", "measured", "hold-out", "labels", "note")
+EARLIER_HEAD = ("earlier model", "state", "served until", "labels", "finding")
 SKEW_HEAD = ("revision", "feature", "equal", "lag", "unknown", "wrong", "rows")
 SKEW_EXAMPLE_HEAD = ("revision", "wrong feature", "key", "at", "served", "offline")
 TIMELINE_HEAD = ("when", "who", "what", "message")
@@ -138,6 +139,20 @@ def format_segments(status: MonitorStatus) -> list[Row]:
             *(f"{one.rows:,}", one.message),
         )
         for one in status.segments
+    ]
+
+
+def format_earlier(status: MonitorStatus) -> list[Row]:
+    """Return what labels show about each replaced revision, newest first."""
+    return [
+        (
+            one.model or one.revision,
+            one.state.lower(),
+            format_time(one.until),
+            f"{one.labels:,}",
+            one.message,
+        )
+        for one in status.earlier_revisions
     ]
 
 
