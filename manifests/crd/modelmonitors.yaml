@@ -92,7 +92,8 @@ spec:
                 type: string
                 maxLength: 512
               revision:
-                description: The stable revision, which all statistics refer to.
+                description: The stable revision, which all statistics except `earlierRevisions` refer
+                  to.
                 type: string
                 maxLength: 128
               uri:
@@ -449,6 +450,38 @@ spec:
                 description: The number of segments, including those that are not listed.
                 type: integer
                 minimum: 0
+              earlierRevisions:
+                description: The latest replaced revisions that have labels, newest first.
+                type: array
+                items:
+                  description: What labels show about a revision that is no longer stable.
+                  type: object
+                  properties:
+                    revision:
+                      description: The revision.
+                      type: string
+                      maxLength: 128
+                    model:
+                      description: Name and version of its model.
+                      type: string
+                      maxLength: 128
+                    until:
+                      description: When it was replaced.
+                      type: string
+                      format: date-time
+                    labels:
+                      description: Number of labels for the last 100 days that it served.
+                      type: integer
+                      minimum: 0
+                    state:
+                      description: Alarm (decay is proven), Suspected, Unproven or Ok.
+                      type: string
+                      maxLength: 128
+                    message:
+                      description: Its results, compared with its own hold-out.
+                      type: string
+                      maxLength: 512
+                maxItems: 6
               kpis:
                 description: Business metrics.
                 type: array

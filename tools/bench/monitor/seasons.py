@@ -23,11 +23,11 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.objective import Goal, Objective
 from sluice_package.summary import summarize
 from sluice_package.variation import DAY
-from support.kube.memory_api_server import MemoryApiServer
 from tables import read_flights
 
 sys.path.insert(0, str(ROOT / "tests"))
 
+from support.kube.memory_api_server import MemoryApiServer  # type: ignore[import-not-found]
 from support.ledger.rows import answered, truth  # type: ignore[import-not-found]
 from support.monitor.labelled_traffic import classify  # type: ignore[import-not-found]
 from support.monitor.monitored_model import MonitoredModel  # type: ignore[import-not-found]
@@ -45,7 +45,7 @@ def main() -> int:
     logging.disable(logging.WARNING)
     rng, flights = np.random.default_rng(given.seed), read_flights()[::3].copy()
     flights["at"] = (flights["time"] - pd.Timestamp(0)).dt.total_seconds()
-    flights["day"] = flights["time"].dt.dayofyear.where(flights["time"].dt.year == 2013, 366)
+    flights["day"] = flights["time"].dt.day_of_year.where(flights["time"].dt.year == 2013, 366)
     flights["due"] = flights["day"] + rng.integers(30, 91, len(flights))
     flights["label"] = flights["target"]
     for day in given.decay:

@@ -87,7 +87,7 @@ class Labels(BaseModel):
     @property
     def count(self) -> int:
         """The number of labels in the history, without those of rows selected for review."""
-        return round(self.history.rows.sum())
+        return round(float(self.history.rows.sum()))
 
     @property
     def labelled_until(self) -> float:

@@ -38,7 +38,8 @@ class Split:
             (truth, flags), is_used = self.limit < numbers.T, np.isfinite(numbers).all(axis=1)
         else:
             names = np.array([(one.label, one.prediction) for one in answers], dtype=object)
-            (truth, flags), is_used = self.subject == names.T, np.ones(len(answers), dtype=bool)
+            truth, flags = np.equal(names.T, self.subject)
+            is_used = np.ones(len(answers), dtype=bool)
         if self.subject and self.limit is not None:
             stated = np.array([one.confidence for one in answers], dtype=np.float64)
             flags, is_used = np.where(flags, stated, 1 - stated) > self.limit, stated > 0
