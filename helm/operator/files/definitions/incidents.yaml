@@ -212,6 +212,10 @@ spec:
                         than 1% of the importance are affected and no relevant drift in predictions is
                         proven.
                       type: boolean
+                    seasonal:
+                      description: Whether its alarm is minor, because it varies from week to week and
+                        has drifted before.
+                      type: boolean
                     ignored:
                       description: Whether the column is in `ignoreColumns`.
                       type: boolean

@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 from pydantic import BaseModel, ConfigDict
 from scipy.special import ndtri
-from sluice_package.bins import Bins, NumberBins
+from sluice_package.bins import MISSING, Bins, NumberBins
 from sluice_package.shares import Deviations, Floats, Shares, to_angle
 from sluice_package.variation import DAY, SCALES, Swings, find_scales
 
@@ -46,6 +46,11 @@ WIDE_SWING: Final = 1.0
 """The angle by which a share swings within hours when rows have a value in common, such as the
 weather. It corresponds to a move from 25% to 75% of the rows."""
 YEAR: Final = 365 * DAY
+WEEKLY_SWING: Final = 0.4
+"""The angle by which weeks differ in a column that follows the seasons, as from 40% to 60%."""
+STUCK_SHARE: Final = 0.99
+MAX_SHARE_BEFORE: Final = 0.25
+"""A bin that suddenly grows from less than this to `STUCK_SHARE` suggests a fault."""
 
 
 class Alarm(BaseModel):
@@ -69,6 +74,8 @@ class ColumnState(BaseModel):
     seconds: float = 0
     """How long the column has been monitored."""
     alarm: Alarm | None = None
+    has_drifted: bool = False
+    """Whether the column had an earlier alarm, under any revision."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,6 +152,7 @@ class DriftTest:
                 ratios=before.dispersion.ratios, freedom=before.dispersion.freedom
             ),
             seconds=before.seconds,
+            has_drifted=before.has_drifted or bool(before.alarm),
         )
 
     def update(
@@ -166,6 +174,7 @@ class DriftTest:
         healthy = alarm and state.alarm and _count_recovered(alarm, seen, surplus, self.min_size)
         if healthy:
             alarm, windows = None, windows.keep(healthy)
+            after = after.model_copy(update={"has_drifted": True})
         seconds = state.seconds + passed
         return after.model_copy(
             update={"windows": windows, "cycles": cycles, "seconds": seconds, "alarm": alarm}
@@ -199,6 +208,12 @@ class DriftTest:
     def is_seasonal(self, state: ColumnState) -> bool:
         """Return whether the column swings so widely that only seasonal bounds are tested."""
         return self.allows_seasons and bool(state.cycles.usual[0, 2:].max() > WIDE_SWING)
+
+    def is_recurring(self, state: ColumnState, change: Change) -> bool:
+        """Return whether an alarm looks like one more season, and not like a fault."""
+        varies = self._usual[-1, 2:].max() > WEEKLY_SWING or self.is_seasonal(state)
+        is_missing = 2 * change.differences[MISSING] > change.size
+        return state.has_drifted and varies and not is_missing and not _has_jumped(state.windows)
 
     def _bound_seasons(self, found: Deviations, seconds: Floats) -> Floats:
         """Return the largest deviations that seasonality can explain (Markov's inequality).
@@ -293,6 +308,17 @@ class DriftTest:
     def _usual(self) -> Floats:
         swings, shape = np.array(self.swings), (len(SCALES), len(self._shares.names))
         return swings if swings.shape == shape else np.zeros(shape)
+
+
+def _has_jumped(windows: Windows) -> bool:
+    """Return whether all rows have moved to one bin for a day, as after a change of units."""
+    counts, rows, seconds = windows.stretches
+    place = counts[0].argmax()
+    stuck = int(np.minimum.accumulate(counts[:, place] >= STUCK_SHARE * rows).sum())
+    # the window after the last stuck one contains the change itself
+    before = windows.counts[stuck + 1 : stuck + 3].sum(axis=0)
+    is_lasting = stuck and seconds[stuck - 1] >= DAY
+    return bool(is_lasting and before[place] < MAX_SHARE_BEFORE * before.sum())
 
 
 def _locate_change(seen: _Comparison) -> int:

@@ -14,7 +14,7 @@ from sluice_package.reference import CONFIDENCE, Reference
 from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
-from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
+from sluice_monitor.column_drift import MIN_ROWS, YEAR, Change, ColumnState, DriftTest
 from sluice_monitor.drift_message import (
     format_change,
     format_drift,
@@ -170,6 +170,7 @@ class DriftChecker:
         if not unchecked and (harmless := self._find_harmless(state, inputs, answers)):
             inputs = mark_informational(inputs, harmless)
             answers = mark_informational(answers, [one.name for one in answers if one.alarm])
+        answers = _mark_seasonal(answers, inputs, state)
         findings = (
             self._judge_refusals(state),
             self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(state, inputs),
@@ -213,9 +214,12 @@ class DriftChecker:
         where = self._terms.in_training if is_input else self._terms.on_holdout
         if self._tests[part][name].proven_counts:
             where += " or in the rollout"
+        is_alarm = bool(column.alarm) and not is_ignored and not self._is_warming_up(column)
+        may_recur = is_alarm and is_input and self._reference.variation.seconds < YEAR
         return ColumnStatus(
             name=name,
-            alarm=bool(column.alarm) and not is_ignored and not self._is_warming_up(column),
+            alarm=is_alarm,
+            seasonal=may_recur and self._tests[part][name].is_recurring(column, change),
             ignored=is_ignored,
             rows=change.rows,
             change=round(change.size, 4),
@@ -328,15 +332,28 @@ def check_batch(reference: Reference, summary: Summary, spec: Monitor | None = N
 
 
 def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
-    """Return the alarm for the given drifted inputs."""
+    """Return the alarm for the given drifted inputs. Seasonal ones are named last."""
+    drifted = sorted(drifted, key=lambda one: one.seasonal)
     return Finding(
         signal=Signal.INPUT_DRIFT,
         alarm=True,
         reason="Drifted",
         message=format_drift(drifted),
         causes={one.name: one.change for one in drifted},
-        is_minor=sum(one.change * one.importance for one in drifted) < MINOR_IMPACT,
+        is_minor=sum(one.change * one.importance for one in drifted if not one.seasonal)
+        < MINOR_IMPACT,
     )
+
+
+def _mark_seasonal(
+    answers: tuple[ColumnStatus, ...], inputs: Sequence[ColumnStatus], state: DriftState
+) -> tuple[ColumnStatus, ...]:
+    """Mark predictions that drift again while seasonal inputs are the only relevant cause."""
+    drifted = [one for one in inputs if one.alarm]
+    if not (any(one.seasonal for one in drifted) and judge_drifted_inputs(drifted).is_minor):
+        return answers
+    is_known = any(one.has_drifted for one in state.columns[Part.ANSWERS].values())
+    return tuple(one.model_copy(update={"seasonal": one.alarm and is_known}) for one in answers)
 
 
 def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:
@@ -380,5 +397,5 @@ def _judge_answers(answers: Sequence[ColumnStatus]) -> Finding:
         reason="Drifted" if drifted else "AsOnHoldout",
         message=format_drift(drifted) if drifted else "Predictions have not drifted",
         causes={one.name: one.change for one in drifted},
-        is_minor=all(one.change < MINOR_ANSWER_CHANGE for one in drifted),
+        is_minor=all(one.seasonal or one.change < MINOR_ANSWER_CHANGE for one in drifted),
     )

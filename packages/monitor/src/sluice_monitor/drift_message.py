@@ -26,7 +26,8 @@ def format_drift(drifted: Sequence[ColumnStatus]) -> str:
     """Describe the first drifted column in full, and list the others by name."""
     first, *others = drifted
     also = f"; also {format_names([one.name for one in others])}" if others else ""
-    return f"{first.name} has drifted: {first.message}{also}"
+    again = " again, possibly with the season" * first.seasonal
+    return f"{first.name} has drifted{again}: {first.message}{also}"
 
 
 def format_refusals(change: Change, columns: Mapping[str, int], terms: Terms) -> str:

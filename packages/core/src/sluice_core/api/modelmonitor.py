@@ -68,6 +68,8 @@ class ColumnStatus(StatusModel):
     informational: bool = False
     """Whether it has drifted without an alarm, because only inputs with less than 1% of the
     importance are affected and no relevant drift in predictions is proven."""
+    seasonal: bool = Field(default=False, exclude_if=operator.not_)
+    """Whether its alarm is minor, because it varies from week to week and has drifted before."""
     ignored: bool = False
     """Whether the column is in `ignoreColumns`."""
     rows: Count = 0
