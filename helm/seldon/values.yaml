@@ -152,7 +152,8 @@ server:
     # Image pull policy.
     pullPolicy: IfNotPresent
   # Images from `sluice environment image`, as `NAME: IMAGE@sha256:DIGEST`. A revision selects one
-  # by listing its name in `model.requirements` (Kubernetes backend only).
+  # with `NAME@` and the first 16 digits of the digest in `model.requirements` (Kubernetes backend
+  # only).
   environments: {}
   # Maximum size of the spool, which buffers predictions while the ledger is unavailable.
   spoolSize: 1Gi

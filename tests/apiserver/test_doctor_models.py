@@ -35,7 +35,7 @@ def test_each_revision_is_tested_in_its_own_image(doctor, control_plane, namespa
     api.create(MODEL_DEPLOYMENT, wanted("1").to_dict() | {"metadata": metadata})
     status = {
         "phase": "Baking",
-        "stable": {"name": "churn-2", "uri": uri, "requirements": ["old"]},
+        "stable": {"name": "churn-2", "uri": uri, "requirements": [f"old@{0:016}"]},
         "previous": {"name": "churn-1", "uri": uri},
     }
     patch = ("--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
@@ -48,7 +48,9 @@ def test_each_revision_is_tested_in_its_own_image(doctor, control_plane, namespa
     assert (done.returncode, stable["verdict"], undo["verdict"]) == (1, "ok", "failure")
     assert "scalekit 1 (now 2)" in undo["said"]
     assert sluice(tmp_path, *undo["next"].split()[1:]).returncode == 0
-    assert json.loads(doctor("--image", "absent").stdout)["counts"] == {"failure": 2}
+    stable, undo = json.loads(doctor("--image", "absent").stdout)["findings"]
+    assert (stable["verdict"], undo["verdict"]) == ("not asked", "failure")
+    assert undo["next"].endswith(" absent --version")
     assert api.get(MODEL_DEPLOYMENT, namespace, "churn") == before
 
 
@@ -60,3 +62,9 @@ def test_the_models_of_a_cluster_never_run_outside_a_container(doctor):
 def test_a_namespace_without_deployments_does_not_pass(doctor):
     done = doctor("--image", "new")
     assert (done.returncode, "no deployment" in done.stdout) == (1, True)
+
+
+def test_the_default_checks_report_that_no_model_was_tested(doctor):
+    last = json.loads(doctor().stdout)["findings"][-1]
+    assert (last["group"], last["verdict"]) == ("models", "not asked")
+    assert "--image" in last["said"]

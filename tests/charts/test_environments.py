@@ -13,8 +13,9 @@ from support.charts.helm import WITHOUT_SELDON, HelmError, containers, named, pr
 from support.kube.workloads import WorkloadWorld
 from support.seldon.world import NAMESPACE, ONE, TWO, only
 
-OLD, OTHER = (f"example.com/ml/old:1@sha256:{number:064}" for number in (1, 2))
-STABLE = replace(ONE, requirements=("sluice", "old"))
+OLD, OTHER = (f"example.com/ml/old:1@sha256:{digit * 64}" for digit in "12")
+REQUIRED = f"old@{'1' * 16}"
+STABLE = replace(ONE, requirements=("sluice", REQUIRED))
 ALONE = DesiredTraffic(stable=STABLE, epoch=1)
 
 
@@ -58,7 +59,13 @@ def test_only_the_server_of_that_revision_gets_the_image(world):
 
 @pytest.mark.parametrize(
     ("required", "problem"),
-    [(("example.com/ml/old:1",), "server.environments"), (("old", "other"), "keep only one")],
+    [
+        (("example.com/ml/old:1",), "server.environments"),
+        ((REQUIRED, f"other@{'2' * 16}"), "keep only one"),
+        (("old",), f"write {REQUIRED}"),
+        (("old@1",), f"write {REQUIRED}"),
+        ((f"old@{'2' * 16}",), f"write {REQUIRED}"),
+    ],
 )
 def test_a_refused_candidate_leaves_stable_serving(world, required, problem):
     candidate = replace(TWO, requirements=required)
@@ -66,11 +73,11 @@ def test_a_refused_candidate_leaves_stable_serving(world, required, problem):
     assert world.list_revisions() == {"", ONE.name}
 
 
-@pytest.mark.parametrize(("images", "expected"), [({}, OLD), ({"old": OTHER}, OTHER)])
-def test_stable_follows_a_rebuilt_image_and_keeps_a_removed_one(world, images, expected):
+@pytest.mark.parametrize("images", [{}, {"old": OTHER}])
+def test_stable_keeps_its_approved_image_when_the_chart_changes(world, images):
     allow(world, **images)
     assert world.run(ALONE).routes == only(ONE.name)
-    assert list_own_images(world, STABLE) == {"model-server": expected}
+    assert list_own_images(world, STABLE) == {"model-server": OLD}
 
 
 def test_the_api_server_accepts_the_objects(world, control_plane, namespace):

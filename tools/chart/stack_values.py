@@ -112,7 +112,8 @@ class ModelServer(Part):
         Field(default={})
     )
     """Images from `sluice environment image`, as `NAME: IMAGE@sha256:DIGEST`. A revision selects
-    one by listing its name in `model.requirements` (Kubernetes backend only)."""
+    one with `NAME@` and the first 16 digits of the digest in `model.requirements` (Kubernetes
+    backend only)."""
     spool_size: str = "1Gi"
     """Maximum size of the spool, which buffers predictions while the ledger is unavailable."""
     memory_overcommit_percent: Annotated[int, Field(ge=0, le=1000)] = 10

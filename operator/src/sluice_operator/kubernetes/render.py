@@ -57,6 +57,8 @@ TEMPLATE_ANNOTATION = "sluice.dev/template-digest"
 SECRET_ANNOTATION = "sluice.dev/secret"  # noqa: S105 - a name
 MEMORY_ANNOTATION = "sluice.dev/memory"
 CREDENTIALS = "/etc/sluice/credentials"
+DIGEST_DIGITS = 16
+"""How much of an image's digest a requirement must state. All of it would not fit."""
 MIN_READY_SECONDS = 2
 """Gives kube-proxy time to add a ready Pod to its Service."""
 
@@ -68,6 +70,12 @@ def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, templat
         return f"model.requirements: {', '.join(images)} are different environments; keep only one"
     offered = [*annotation(template, CAPABILITIES_ANNOTATION).split(","), *images]
     if missing := [one for one in revision.requirements if one not in offered]:
+        name = missing[0].partition("@")[0]
+        if image := _read_environments(template).get(name):
+            return (
+                f"model.requirements: {missing[0]} does not identify the allowed image {image};"
+                f" write {_format_requirement(name, image)} to use that image"
+            )
         return (
             f"model.requirements: the PodTemplate {SERVER_TEMPLATE} does not offer"
             f" {', '.join(missing)}; remove it, or add it to `server.capabilities` or"
@@ -86,9 +94,20 @@ def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, templat
 
 
 def _select_environments(revision: Revision, template: Object) -> dict[str, str]:
-    """Return the image of each allowed environment that the revision requires."""
-    allowed = json.loads(annotation(template, ENVIRONMENTS_ANNOTATION) or "{}")
+    """Return the image of each allowed environment that the revision requires.
+
+    A requirement includes the digest, so another image is another revision with its own approval.
+    """
+    allowed = {_format_requirement(*one): one[1] for one in _read_environments(template).items()}
     return {name: allowed[name] for name in revision.requirements if name in allowed}
+
+
+def _read_environments(template: Object) -> dict[str, str]:
+    return dict(json.loads(annotation(template, ENVIRONMENTS_ANNOTATION) or "{}"))
+
+
+def _format_requirement(name: str, image: str) -> str:
+    return f"{name}@{image.rpartition(':')[2][:DIGEST_DIGITS]}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -69,6 +69,6 @@ def image(
         typer.echo(f"{uri}: {to / name}.txt")
     typer.echo(
         f"Build {to / 'Dockerfile'} with your serving image as BASE_IMAGE. Then set the Helm value"
-        " seldon.server.environments.NAME to the new image, and add NAME to"
-        " spec.model.requirements."
+        " seldon.server.environments.NAME to IMAGE@sha256:DIGEST, and add NAME@ with the first 16"
+        " digits of that digest to spec.model.requirements."
     )

@@ -1,5 +1,6 @@
 """Tests the models that serve or can return, with a new installation or image. Changes nothing."""
 
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -61,6 +62,11 @@ def check_models(scope: ModelScope) -> Iterator[CheckResult]:
             if revision.server:
                 yield RESULT.not_asked(subject, "it runs in your own server")
                 continue
+            name = next((one.partition("@")[0] for one in revision.requirements if "@" in one), "")
+            if scope.images and name not in commands:
+                why = f"an upgrade does not change its image; to test it, add --image {name}=IMAGE"
+                yield RESULT.not_asked(subject, why)
+                continue
             inform(f"testing {subject}")
             uri = choose_revision({"name": revision.name, "uri": revision.uri}, body["status"]).uri
             model = ModelSettings(
@@ -69,8 +75,8 @@ def check_models(scope: ModelScope) -> Iterator[CheckResult]:
                 workspace=workspace,
                 digest=revision.digest,
             )
-            command = next(commands[one] for one in (*revision.requirements, "") if one in commands)
-            yield _report(subject, _try(model, command), model, scope)
+            command = commands.get(name, commands[""])
+            yield _check(subject, model, command, scope)
 
 
 def _build_commands(scope: ModelScope) -> Mapping[str, Sequence[str]]:
@@ -107,12 +113,17 @@ def _list_revisions(body: Object) -> dict[Revision, str]:
     return found
 
 
-def _try(model: ModelSettings, command: Sequence[str]) -> Trial:
+def _check(
+    subject: str, model: ModelSettings, command: Sequence[str], scope: ModelScope
+) -> CheckResult:
     try:
         with open_package(model) as (_, package):
-            return run_trial(command, package)
+            trial = run_trial(command, package)
     except KNOWN_ERRORS as error:
-        return Trial(problem=format_message(error), has_run=False)
+        return _report(subject, Trial(problem=format_message(error), has_run=False), model, scope)
+    if scope.images and not trial.has_run:  # the package is intact, so the container may not start
+        return RESULT.failure(subject, trial.problem, shlex.join([*command, "--version"]))
+    return _report(subject, trial, model, scope)
 
 
 def _report(subject: str, trial: Trial, model: ModelSettings, scope: ModelScope) -> CheckResult:
