@@ -2,6 +2,7 @@
 
 import importlib
 import pickle
+import subprocess
 import sys
 import sysconfig
 import venv
@@ -16,6 +17,7 @@ from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
+from support.models.environments import install_library
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN, Import
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
@@ -25,6 +27,25 @@ class Pricer:
 
     def predict(self, rows):
         return {}
+"""
+DATED = """
+import cloudpickle, scalekit
+from datetime import date
+
+class Dated(scalekit.Model):
+    feature_names_in_ = ["usage"]
+
+    def fit(self):
+        self.year = {fit}
+        return self
+
+    def __setstate__(self, state):
+        self.year = {__setstate__}
+
+    def predict(self, rows):
+        return rows.usage + self.year + {predict}
+
+cloudpickle.dump(Dated().fit(), open("model.pkl", "wb"))
 """
 ORIGINAL = "rows.usage.fillna(7) * 2"
 
@@ -100,6 +121,68 @@ def test_the_advice_for_a_missing_module_works(tmp_path, monkeypatch, options):
     with pytest.raises(sluice.InvalidInputError, match=r"module pricing.*`code"):
         Import(tmp_path, tmp_path / "model.pkl", **options)
     made = Import(tmp_path, tmp_path / "model.pkl", code=code, **options)
+
+    assert np.allclose(made.predict()["prediction"], LIVE["usage"] * 2)
+
+
+@pytest.mark.parametrize("compress", [0, 3])
+@pytest.mark.parametrize("is_editable", [False, True])
+def test_a_project_that_is_installed_in_the_origin_is_packaged_and_not_pinned(
+    tmp_path, is_editable, compress
+):
+    site = create_origin(tmp_path / "origin")
+    install_library(site, 1)  # Sluice lacks it, so the model keeps its environment
+    install(
+        code := tmp_path / "src" if is_editable else site, "1.0", f"{ORIGINAL}\nimport scalekit"
+    )
+    (site / "project.pth").write_text(str(code))
+    (code / "pricing-1.0.dist-info" / "direct_url.json").write_text('{"dir_info": {}}')
+    save = f"import joblib, pricing; joblib.dump(pricing.Pricer(), 'model.pkl', {compress})"
+    subprocess.run([tmp_path / "origin/bin/python", "-c", save], cwd=tmp_path, check=True)
+
+    made = Import(tmp_path, tmp_path / "model.pkl", python=tmp_path / "origin")
+    (code / "pricing.py").unlink()
+
+    pins = set(made.model.lineage["environment"]["requirements"])
+    assert pins & {"scalekit==1", "pricing==1.0"} == {"scalekit==1"}
+    found = sluice.load_model(made.result.folder).predict(LIVE)
+    assert np.allclose(found["prediction"], LIVE["usage"] * 2)
+
+
+@pytest.mark.parametrize("place", ["predict", "__setstate__", "fit"])
+def test_the_clock_is_detected_in_a_notebook_class_with_its_own_environment(tmp_path, place):
+    install_library(create_origin(tmp_path / "origin"), 1)
+    days = dict.fromkeys(("predict", "__setstate__", "fit"), "1") | {place: "date.today().year"}
+    script = DATED.format(**days)
+    subprocess.run([tmp_path / "origin/bin/python", "-c", script], cwd=tmp_path, check=True)
+
+    made = Import(tmp_path, tmp_path / "model.pkl", python=tmp_path / "origin")
+
+    assert ("reads the clock" in made.warnings) == (place != "fit")
+
+
+def test_the_origin_needs_no_joblib(tmp_path):
+    install(site := create_origin(tmp_path / "origin"), "1.0", ORIGINAL)
+    (site / "hide.pth").write_text("import sys; sys.modules['joblib'] = None")
+    save = "import pickle, pricing; pickle.dump(pricing.Pricer(), open('model.pkl', 'wb'))"
+    subprocess.run([tmp_path / "origin/bin/python", "-c", save], cwd=tmp_path, check=True)
+
+    made = Import(tmp_path, tmp_path / "model.pkl", python=tmp_path / "origin")
+
+    assert np.allclose(made.predict()["prediction"], LIVE["usage"] * 2)
+
+
+@pytest.mark.parametrize("options", [{}, {"python": sys.executable}], ids=["here", "origin"])
+def test_the_advice_for_a_class_from_a_notebook_works(tmp_path, options):
+    def run_notebook(cell):
+        text = f"import cloudpickle, joblib{LIBRARY.format(ORIGINAL)}{cell}"
+        subprocess.run([sys.executable, "-c", text], cwd=tmp_path, check=True)
+
+    run_notebook("joblib.dump(Pricer(), 'model.pkl')")
+    with pytest.raises(sluice.InvalidInputError, match=r"Pricer.*notebook.*cloudpickle"):
+        Import(tmp_path, tmp_path / "model.pkl", **options)
+    run_notebook("cloudpickle.dump(joblib.load('model.pkl'), open('whole.pkl', 'wb'))")
+    made = Import(tmp_path, tmp_path / "whole.pkl", **options)
 
     assert np.allclose(made.predict()["prediction"], LIVE["usage"] * 2)
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 from sluice_package.digest import content_paths, digest_of_files, sha256_of_file
 from sluice_package.imported.description import Format
 from sluice_package.imported.model import ImportedModel
+from sluice_package.libraries import normalize_name
 
 from sluice_components.environment import digest_json, environment, find_packages, source_digest
 from sluice_components.imported.features import list_steps
@@ -48,7 +49,7 @@ def build_lineage(
 def _describe_environment(files: Path, model: ImportedModel, bundle: Bundle) -> dict[str, Any]:
     if model.source.worker is None:
         return environment() | {"requirements": _pin_requirements(files, model, bundle)}
-    own = model.source.worker.describe()
+    own = model.source.worker.describe(bundle.modules)
     return {**own, "digest": digest_json(own)}
 
 
@@ -61,7 +62,9 @@ def _pin_requirements(files: Path, model: ImportedModel, bundle: Bundle) -> list
     modules = {type(step).__module__.partition(".")[0] for step in list_steps(model.native)}
     modules = (modules | bundle.libraries) - bundle.modules
     names = {*find_packages(modules - {"mlflow"}), "numpy", "pandas"}
-    names |= set(filter(_is_installed, read_requirements(files)))
+    if logged := set(filter(_is_installed, read_requirements(files))):
+        packaged = set(map(normalize_name, find_packages(bundle.modules)))
+        names |= {name for name in logged if normalize_name(name) not in packaged}
     if loader := _LOADERS.get(model.description.storage.format):
         names.add(loader)
     return [f"{name}=={version(name)}" for name in sorted(names)]

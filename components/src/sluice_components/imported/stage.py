@@ -294,7 +294,7 @@ def _package(
     _write_descriptions(model, contract, lineage["environment"]["requirements"], to)
     spellings = sample.describe_spellings(contract.input.columns)
     write_atomically(to / SPELLINGS, canonical_json(spellings))
-    notes += write_check(model, contract, profile, found.rows, to)
+    notes += write_check(model, contract, profile, found.rows, to, worker=source.worker)
     seal(
         to,
         contract=contract,

@@ -23,6 +23,10 @@ from sluice_components.plural import format_count
 
 USE_ORIGIN: Final = Text("pass {--python PATH} with the interpreter that saved the model")
 _USE_COLUMN: Final = Text("pass {--expected COLUMN} with its original predictions")
+_SAVE_DEFINITIONS: Final = (
+    "the file has only the name of a class or function from your notebook or script; run those"
+    " definitions there, load the model, and save it with `cloudpickle.dump`, which includes them"
+)
 _VERSION_ERRORS: Final = frozenset(
     {"MissingModule", "ModelLoadFailed", "OriginMismatch", "PredictionFailed", "PythonMismatch"}
 )
@@ -83,6 +87,8 @@ def advise_on_origin(
     saved_with = ", ".join(changes) or "other library versions"
     remedy = Text("{}, or train it again with the installed versions", USE_ORIGIN)
     cause = error.__cause__
+    if isinstance(cause, AttributeError) and "module '__main__'" in str(cause):
+        return error.with_hint(_SAVE_DEFINITIONS)
     if (changes and isinstance(cause, AttributeError)) or _is_moved(cause):
         return error.with_hint(Text("it was saved with {}, so {}", saved_with, remedy))
     if changes:

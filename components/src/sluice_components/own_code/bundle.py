@@ -5,6 +5,7 @@ are copied. If code that was found automatically cannot be packaged, the model k
 installed code, and its self-check detects a change.
 """
 
+import inspect
 import shutil
 import sys
 from collections.abc import Iterator, Sequence
@@ -18,6 +19,7 @@ from typing import Any, Final
 
 from sluice_base.text import Text
 from sluice_package.bytecode import find_foreign_bytecode
+from sluice_package.environment.worker import Worker
 from sluice_package.imported.description import Format, Storage
 from sluice_package.imported.flavours import SourceModel
 from sluice_package.imported.own_modules import OwnModules
@@ -25,6 +27,7 @@ from sluice_package.pickled_modules import scan_pickle
 from sluice_package.portable.problems import format_names
 
 from sluice_components.errors import ModelError
+from sluice_components.own_code import references
 from sluice_components.own_code.finder import INIT, Files, ModuleFinder, list_files
 from sluice_components.own_code.references import scan_object, scan_source, walk_code
 from sluice_components.own_code.screening import find_resources, find_secret, screen_logged
@@ -42,7 +45,7 @@ class Bundle:
     libraries: frozenset[str] = frozenset()
     """The top-level modules of the libraries that the model and its code use."""
     modules: frozenset[str] = frozenset()
-    """The top-level modules that were added, which are therefore not requirements."""
+    """The top-level modules in the package, which are therefore not requirements."""
 
 
 def bundle_code(
@@ -70,9 +73,7 @@ def bundle_code(
     extra = finder.add_stated(stated)
     for file in list_files(folder):
         finder.add(scan_source(file) if file.suffix == ".py" else scan_pickle(file))
-    if worker and not finder.files:  # a compressed pickle reveals no modules
-        finder.add(f"{one.stem}.*" for place in finder.folders for one in place.glob("*"))
-    while not worker and finder.add(_scan_loaded(folder, storage, finder.files, extra)):
+    while finder.add(_scan_loaded(folder, storage, finder.files, extra, worker)):
         pass
     try:
         files = _select_files(finder.files, extra, notes, is_stated=bool(stated))
@@ -93,28 +94,38 @@ def bundle_code(
         storage=storage.model_copy(update={"code": code}) if files else storage,
         notes=[*notes, *_check_reloaded(files)],
         libraries=frozenset(finder.libraries),
-        modules=_list_modules(files),
+        modules=_list_modules(files).union(present),
     )
 
 
-def _scan_loaded(folder: Path, storage: Storage, modules: Files, extra: list[Path]) -> set[str]:
+def _scan_loaded(
+    folder: Path, storage: Storage, modules: Files, extra: list[Path], worker: Any
+) -> set[str]:
     """Load a copy of the model with these modules, and return those that it has or lacks."""
-    if find_foreign_bytecode(folder):
+    if not worker and find_foreign_bytecode(folder):
         return set()
     with TemporaryDirectory(prefix="sluice-code-") as scratch:
         copy = shutil.copytree(folder, Path(scratch, "model"))
         (code := copy / (storage.code or _FOLDER)).mkdir(exist_ok=True)
         _copy(modules | find_resources(modules)[0] | _place(extra, modules), code)
         try:
-            with OwnModules(code).activate():
-                model = SourceModel(copy, storage.model_copy(update={"code": ""})).native
-                names = scan_object(model)
-                # MLflow imports a model from code under a random name.
-                return {name for name in names if not name.startswith("code_model_")}
+            names = _scan_model(copy, storage.model_copy(update={"code": ""}), code, worker)
+            # MLflow imports a model from code under a random name.
+            return {name for name in names if not name.startswith("code_model_")}
         except ModuleNotFoundError as error:
             return {error.name or ""}
         except (Exception, SystemExit):  # noqa: BLE001 - the import loads it again, and reports this
             return set()
+
+
+def _scan_model(folder: Path, storage: Storage, code: Path, worker: Any) -> set[str]:
+    if not worker:
+        with OwnModules(code).activate():
+            return scan_object(SourceModel(folder, storage).native)
+    with Worker(worker.python) as other:  # the import's worker must load only the packaged copies
+        other.add_path(code)
+        scanner = other.import_text("sluice_references", inspect.getsource(references))
+        return set(scanner.scan_object(SourceModel(folder, storage, other).native))
 
 
 def _select_files(modules: Files, extra: list[Path], notes: list[str], *, is_stated: bool) -> Files:

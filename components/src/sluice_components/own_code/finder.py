@@ -9,7 +9,7 @@ import os
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from importlib.metadata import distribution
+from importlib.metadata import Distribution, distribution
 from pathlib import Path, PurePosixPath
 from typing import Any, Final, TypeAlias
 
@@ -142,17 +142,25 @@ class ModuleFinder:
 
     def _is_library(self, top: str, place: Path) -> bool:
         is_in_site = not _SITES.isdisjoint(place.parts)
-        if self._worker or (is_in_site and place.is_file() and place.suffix != ".py"):
-            return is_in_site
+        if is_in_site and place.is_file() and place.suffix != ".py":
+            return True
+        if self._worker:
+            providers = self._worker.request("find_distributions", {top})
+            return is_in_site and not any(map(_is_from_source, providers))
         for one in map(distribution, find_packages([top])):
-            source = one.read_text("direct_url.json") or ""
-            is_conda = "conda" in (one.read_text("INSTALLER") or "")  # it records its build folder
-            if ('"dir_info"' in source or '"vcs_info"' in source) and not is_conda:
+            if _is_from_source(one):
                 return False
             is_beside = Path(str(one.locate_file(""))).absolute() == place.parent
             if is_in_site or (is_beside and one.read_text("RECORD")):
                 return True
         return False
+
+
+def _is_from_source(installed: Distribution) -> bool:
+    """Return whether it was installed from a folder or Git."""
+    source = installed.read_text("direct_url.json") or ""
+    is_conda = "conda" in (installed.read_text("INSTALLER") or "")  # it records its build folder
+    return ('"dir_info"' in source or '"vcs_info"' in source) and not is_conda
 
 
 def list_files(folder: Path) -> Iterator[Path]:

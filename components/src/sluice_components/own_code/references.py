@@ -1,4 +1,9 @@
-"""Lists the modules that a loaded model or a source file refers to."""
+"""Lists the modules that a loaded model or a source file refers to.
+
+A model's own interpreter also runs `scan_object`: it must work with Python 3.8, without Sluice.
+"""
+
+from __future__ import annotations
 
 import ast
 import dis
@@ -6,21 +11,25 @@ import gc
 import logging
 import re
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from importlib.util import resolve_name
-from pathlib import Path
 from types import CodeType, FrameType, FunctionType, ModuleType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
 
 _PLAIN: Final = frozenset({str, bytes, int, float, bool, type(None)})
 
 
 def scan_object(model: object) -> set[str]:
     """Return the modules of all classes and functions that an object contains."""
-    names, seen, waiting = set[str](), dict[int, object](), [model]
+    names: set[str] = set()
+    seen: dict[int, object] = {}
+    waiting = [model]
     while waiting:
         one: Any = waiting.pop()
         if (kind := type(one)) in _PLAIN or id(one) in seen:
@@ -28,7 +37,7 @@ def scan_object(model: object) -> set[str]:
         seen[id(one)] = one
         if issubclass(kind, ModuleType):
             names.add(one.__name__)
-        elif issubclass(kind, type | FunctionType) and _is_importable(one):
+        elif issubclass(kind, (type, FunctionType)) and _is_importable(one):
             names.add(one.__module__)
         elif kind is FunctionType:  # stored as bytecode
             codes = list(walk_code(one.__code__))
@@ -37,7 +46,7 @@ def scan_object(model: object) -> set[str]:
             waiting += [one.__closure__, one.__defaults__, one.__kwdefaults__]
         elif kind is np.ndarray:
             waiting += one.ravel().tolist() if one.dtype == object else []
-        elif not issubclass(kind, logging.Logger | FrameType):  # these lead to the whole process
+        elif not issubclass(kind, (logging.Logger, FrameType)):  # these lead to the whole process
             waiting += [kind, *gc.get_referents(one)]
     return names
 

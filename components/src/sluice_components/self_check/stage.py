@@ -31,7 +31,13 @@ _DIGITS: Final = 6
 
 
 def write_check(
-    model: Any, contract: Contract, profile: Profile, data: pd.DataFrame, folder: Path
+    model: Any,
+    contract: Contract,
+    profile: Profile,
+    data: pd.DataFrame,
+    folder: Path,
+    *,
+    worker: Any = None,
 ) -> list[str]:
     """Store synthetic rows and their predictions. Return a warning if they are not repeatable.
 
@@ -41,6 +47,7 @@ def write_check(
         profile: The source of the rows' values.
         data: Rows with the input columns. Only frequent words of text columns are used.
         folder: The package, which already has the model's files and `requirements.txt`.
+        worker: The interpreter that runs the model, unless it is this one.
     """
     predictor = Predictor(model, contract)
 
@@ -51,7 +58,7 @@ def write_check(
             return None
 
     rows = _choose_rows(build_rows(contract, profile, data), contract, profile, predict)
-    check, remedy = _record(rows, contract, predict, folder)
+    check, remedy = _record(rows, contract, predict, folder, worker)
     pins = (folder / REQUIREMENTS).read_text(encoding="utf-8").splitlines()
     document = check.model_dump() | {"libraries": _list_indirect(pins)}
     write_atomically(folder / CHECK, canonical_json(document) + b"\n")
@@ -60,14 +67,14 @@ def write_check(
 
 
 def _record(
-    rows: Rows, contract: Contract, predict: Predict, folder: Path
+    rows: Rows, contract: Contract, predict: Predict, folder: Path, worker: Any
 ) -> tuple[SelfCheck, str]:
     """Return the check, and the remedy for its limitation."""
     if (first := predict(rows)) is None:
         remedy = "make it accept any combination of valid values"
         return SelfCheck(limitation="the model fails on synthetic rows"), remedy
     repeated: list[Predictions | None] = []
-    clock = find_clock(lambda: repeated.append(predict(rows)), folder)
+    clock = find_clock(lambda: repeated.append(predict(rows)), folder, worker)
     check = SelfCheck(
         columns=_to_columns(rows),
         predictions=list(map(format_category, first.predictions))

@@ -15,7 +15,7 @@ _PIN: Final = re.compile(r"(\w[\w.-]*)(?:\[.*])?==([\w.+!]+)")
 
 def parse_pins(requirements: Iterable[str]) -> dict[str, str]:
     """Return the version of each requirement of the form `name==version`."""
-    return {_normalize(pin[1]): pin[2] for pin in map(_PIN.match, requirements) if pin}
+    return {normalize_name(pin[1]): pin[2] for pin in map(_PIN.match, requirements) if pin}
 
 
 def find_version(name: str) -> str | None:
@@ -40,7 +40,7 @@ def list_changes(
         installed: The versions in the model's environment. Defaults to those of this process.
         indirect: The original versions of libraries that the package does not pin.
     """
-    others = {_normalize(name): one for name, one in (installed or {}).items()}
+    others = {normalize_name(name): one for name, one in (installed or {}).items()}
     find = find_version if installed is None else others.get
     changes = []
     for name, before in sorted({**(indirect or {}), **_read_versions(package)}.items()):
@@ -63,5 +63,6 @@ def _read_versions(package: ModelPackage) -> dict[str, str]:
     return versions
 
 
-def _normalize(name: str) -> str:
+def normalize_name(name: str) -> str:
+    """Return the name by which a package index identifies a library."""
     return re.sub(r"[-_.]+", "-", name).lower()

@@ -48,6 +48,19 @@ def test_requirements_without_a_wheel_leave_nothing_behind(version, cause):
     assert not any(locate_environment(wanted).iterdir())
 
 
+def test_pins_are_installed_although_a_library_excludes_them(tmp_path):
+    (info := tmp_path / "strict" / "strict-1.dist-info").mkdir(parents=True)
+    shutil.copy(tmp_path / "site" / "scalekit-1.dist-info" / "WHEEL", info)
+    (info / "RECORD").touch()
+    metadata = "Metadata-Version: 2.1\nName: strict\nVersion: 1\nRequires-Dist: scalekit<1\n"
+    (info / "METADATA").write_text(metadata)
+    (wheel := tmp_path / "index" / "strict" / "strict-1-py3-none-any.whl").parent.mkdir()
+    shutil.move(shutil.make_archive(tmp_path / "made", "zip", info.parent), wheel)
+    wheel.with_name("index.html").write_text(f'<a href="{wheel.name}">{wheel.name}</a>')
+    wanted = Requirements.parse(sys.version, ["scalekit==1", "strict==1"])
+    assert wanted.compare(build_environment(wanted)) == []
+
+
 def test_an_unreachable_index_is_reported_without_its_password(monkeypatch):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -57,6 +70,12 @@ def test_an_unreachable_index_is_reported_without_its_password(monkeypatch):
         with pytest.raises(PackageError, match=address) as raised:
             build_environment(FIRST)
     assert "hunter2" not in str(raised.value)
+
+
+def test_a_missing_python_is_not_blamed_on_the_index(monkeypatch):
+    monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
+    with pytest.raises(PackageError, match="version of Python to PATH"):
+        build_environment(Requirements.parse("3.99", ["scalekit==1"]))
 
 
 def test_a_missing_uv_is_reported(monkeypatch, tmp_path):

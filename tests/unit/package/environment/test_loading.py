@@ -111,6 +111,14 @@ def test_a_wrong_interpreter_does_not_replace_a_working_one(package, old, tmp_pa
         assert find_interpreter(package) == old
 
 
+def test_a_later_import_does_not_replace_a_built_environment(package, store, tmp_path):
+    built = make_interpreter(store / Requirements.read(package).name / "built", 1)
+    name_interpreter(package, built)
+    name_interpreter(package, make_interpreter(tmp_path / "training", 1))
+    make_interpreter(tmp_path / "training", 2)
+    assert find_interpreter(package) == built
+
+
 def test_a_crash_or_a_timeout_fails_only_its_own_call(package, old):
     predictor, threads = load_predictor(package), ModelThreads()
     with pytest.raises(NoAnswerError, match="signal 9"):

@@ -16,13 +16,19 @@ from sluice_base.masking import hide_passwords
 
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import (
+    find_built,
     locate_environment,
-    read_interpreter,
     record_interpreter,
 )
 from sluice_package.errors import PackageError
 
 _MAX_CAUSE = 600
+_HINTS = {
+    "venv": "add the model's version of Python to PATH, or let uv download it"
+    " (UV_PYTHON_INSTALL_MIRROR)",
+    "pip": "check that your package index (UV_DEFAULT_INDEX) is reachable and has wheels of these"
+    " versions, or specify an interpreter that has them with --python",
+}
 
 
 def build_environment(
@@ -36,7 +42,7 @@ def build_environment(
     Raises:
         PackageError: uv is missing, or has failed.
     """
-    if cached := _find_cached(requirements):
+    if cached := find_built(requirements):
         test(cached)
         return cached
     folder = locate_environment(requirements) / uuid4().hex[:8]
@@ -46,7 +52,9 @@ def build_environment(
         _run_uv("venv", "--no-project", "--python", wanted or requirements.python, str(folder))
         # Building a source distribution would run its code.
         options = ("--only-binary=:all:", "--python", str(python))
-        _run_uv("pip", "install", *options, *requirements.text.split())
+        # pip lets an environment violate the version ranges of its libraries, so the pins win.
+        pins = requirements.text
+        _run_uv("pip", "install", *options, "--overrides=-", *pins.split(), stdin=pins)
         test(python)
         return record_interpreter(requirements, python)
     except BaseException:
@@ -54,17 +62,7 @@ def build_environment(
         raise
 
 
-def _find_cached(requirements: Requirements) -> Path | None:
-    python = read_interpreter(requirements)
-    if python is None or not python.is_relative_to(locate_environment(requirements)):
-        return None
-    try:
-        return None if requirements.compare(python) else python
-    except PackageError:
-        return None
-
-
-def _run_uv(*words: str) -> None:
+def _run_uv(*words: str, stdin: str = "") -> None:
     folders = os.pathsep.join((*os.get_exec_path(), str(Path(sys.executable).parent)))
     if not (uv := shutil.which("uv", path=folders)):
         raise PackageError(
@@ -75,7 +73,7 @@ def _run_uv(*words: str) -> None:
     ended = subprocess.run(
         [uv, "--quiet", "--color=never", *words],
         env=read_user_variables(),
-        input=b"",
+        input=stdin.encode(),
         capture_output=True,
         check=False,
     )
@@ -83,8 +81,7 @@ def _run_uv(*words: str) -> None:
         cause = hide_passwords(" ".join(ended.stderr.decode(errors="ignore").split()))
         raise PackageError(
             f"uv cannot build the environment: {cause.removeprefix('error: ')[:_MAX_CAUSE]}",
-            hint="check that your package index (UV_DEFAULT_INDEX) is reachable and has wheels of"
-            " these versions, or specify an interpreter that has them with --python",
+            hint=_HINTS[words[0]],
             code="EnvironmentBuildFailed",
         )
 

@@ -29,15 +29,18 @@ def _import_text(name: str, text: str) -> Any:
     return module
 
 
-def _describe() -> dict[str, Any]:
+def _describe(packaged: set[str]) -> dict[str, Any]:
     imported = {name.partition(".")[0] for name in sys.modules.keys() - _AT_START}
-    installed = metadata.distributions(path=_INSTALLED)
-    names = {one.metadata["Name"] for one in installed if _provides(one, imported)}
+    names = {one.metadata["Name"] for one in _find_distributions(imported - packaged)}
     return {
         "python": platform.python_version(),
         "platform": f"{sys.platform}-{platform.machine()}",
         "requirements": sorted(f"{name}=={metadata.version(name)}" for name in names if name),
     }
+
+
+def _find_distributions(modules: set[str]) -> list[metadata.Distribution]:
+    return [one for one in metadata.distributions(path=_INSTALLED) if _provides(one, modules)]
 
 
 def _provides(distribution: metadata.Distribution, modules: set[str]) -> bool:
@@ -50,6 +53,7 @@ _OPERATIONS: dict[str, Any] = {
     "import_text": _import_text,
     "add_path": lambda folder: sys.path.insert(0, folder),
     "describe": _describe,
+    "find_distributions": _find_distributions,
     "call": lambda function, args, options: function(*args, **options),
     "call_method": lambda owner, name, *args: getattr(owner, name)(*args),
     "getattr": getattr,

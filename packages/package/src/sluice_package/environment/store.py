@@ -40,6 +40,17 @@ def read_interpreter(requirements: Requirements) -> Path | None:
         return None
 
 
+def find_built(requirements: Requirements) -> Path | None:
+    """Return the interpreter of an intact environment that Sluice has built for them."""
+    python = read_interpreter(requirements)
+    if python is None or not python.is_relative_to(locate_environment(requirements)):
+        return None
+    try:
+        return None if requirements.compare(python) else python
+    except PackageError:
+        return None
+
+
 def record_interpreter(
     requirements: Requirements, python: Path, test: Callable[[Path], object] = lambda _: None
 ) -> Path:
@@ -61,8 +72,12 @@ def record_interpreter(
 
 
 def name_interpreter(package: ModelPackage, python: Path) -> Path:
-    """See `record_interpreter`."""
-    return record_interpreter(Requirements.read(package), python)
+    """Record the interpreter of an import, unless Sluice has built the same environment.
+
+    Other models may use that one, and must not break when the user upgrades their own.
+    """
+    requirements = Requirements.read(package)
+    return find_built(requirements) or record_interpreter(requirements, python)
 
 
 def needs_environment(package: ModelPackage) -> bool:

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import cache
 from multiprocessing.connection import Connection, Pipe
@@ -95,9 +95,12 @@ class Worker:
         """Let the modules in a folder take precedence over the installed ones."""
         self.request("add_path", str(folder))
 
-    def describe(self) -> dict[str, Any]:
-        """Return the `environment` of a lineage, which pins the libraries imported so far."""
-        return {**self.request("describe"), "own": True}
+    def describe(self, packaged: Iterable[str] = ()) -> dict[str, Any]:
+        """Return the `environment` of a lineage, which pins the libraries imported so far.
+
+        Modules that are `packaged` with the model are not libraries, even if they are installed.
+        """
+        return {**self.request("describe", set(packaged)), "own": True}
 
     def request(self, operation: str, *args: Any) -> Any:
         """Run an operation of `program.py`, and return its result or raise its exception."""

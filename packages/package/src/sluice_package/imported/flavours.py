@@ -59,8 +59,8 @@ def is_from(model: object, module: str) -> bool:
 
 def _load(python: Any, path: Path, storage: Storage) -> Any:  # noqa: PLR0911 - one for each format
     match storage.format:
-        case Format.PICKLE:  # joblib also reads what pickle and cloudpickle write
-            return python.import_module("joblib").load(path)
+        case Format.PICKLE:
+            return _load_pickle(python, path)
         case Format.SKOPS:
             return python.import_module("skops.io").load(path, trusted=list(storage.trusted_types))
         case Format.XGBOOST:
@@ -76,6 +76,15 @@ def _load(python: Any, path: Path, storage: Storage) -> Any:  # noqa: PLR0911 - 
             return python.import_module("mlflow.pyfunc").load_model(
                 str(path), suppress_warnings=True
             )
+
+
+def _load_pickle(python: Any, path: Path) -> Any:
+    """Prefer joblib, which also reads what pickle and cloudpickle write."""
+    try:
+        joblib = python.import_module("joblib")
+    except ModuleNotFoundError:  # CatBoost, XGBoost and statsmodels do not install it
+        return python.import_module("pickle").loads(path.read_bytes())
+    return joblib.load(path)
 
 
 def _load_xgboost(python: Any, content: bytearray) -> Any:

@@ -27,6 +27,9 @@ FROM ${{BASE_IMAGE}}
 USER 0
 ARG PIP_INDEX_URL
 ARG UV_DEFAULT_INDEX
+ARG UV_PYTHON_INSTALL_MIRROR
+# Without this, uv ignores the certificate authorities that were added to the base image.
+ARG SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
 ARG UV_COMPILE_BYTECODE=1
 ARG UV_NO_CACHE=1
 ARG UV_PYTHON_INSTALL_DIR=/opt/environments/python
@@ -36,7 +39,8 @@ RUN pip install --quiet --no-cache-dir uv==0.13.9
 """
 _STEP: Final = """\
 COPY {0.name}.txt /opt/environments/
-RUN python -m sluice_package.environment.build {0.python} /opt/environments/{0.name}.txt
+RUN /opt/sluice/bin/python -m sluice_package.environment.build {0.python} \
+/opt/environments/{0.name}.txt
 """
 
 

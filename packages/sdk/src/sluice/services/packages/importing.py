@@ -376,8 +376,9 @@ def _describe(made: Imported, package: ModelPackage) -> Iterator[str]:
     )
     if needs_environment(package):
         yield (
-            "environment: its own, because it fails or predicts differently in Sluice's; on another"
-            " machine, run `sluice environment create`, or for a cluster `sluice environment image`"
+            "environment: its own, because it fails or predicts differently in Sluice's; run"
+            " `sluice environment create MODEL` before you change the original one or use another"
+            " machine, and `sluice environment image MODEL` for a cluster"
         )
     yield f"objective: {read_objective(package).describe()}"
     if metrics := package.metrics.get("metrics"):
