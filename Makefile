@@ -26,7 +26,7 @@ DEFERRED := tests/contracts/spark/test_views.py tests/properties/controller/test
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench fuzz wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside variants share guards coverage \
-	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
+	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance library-upgrade three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
 
@@ -207,6 +207,9 @@ production: environments parts ## Test the examples of docs/operations/productio
 governance: environments parts ## Test a high-risk model from pull request to production on the node
 	tools/node/node build network-policies
 	$(RUN) pytest tests/e2e/test_stack_governance.py
+
+library-upgrade: environments parts ## Test a rollout between two library generations on the node; also needs Podman
+	$(RUN) pytest tests/e2e/test_stack_environments.py
 
 three-nodes: environments parts ## Test drains and unreachable nodes on three nodes; see docs/internals/node.md
 	tools/node/node up --nodes 3

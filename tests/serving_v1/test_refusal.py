@@ -3,9 +3,23 @@
 import pytest
 from support.messages import assert_message
 from support.models.bomb import write_settings
-from support.serving.wrapper_process import WORKER_PYTHON, Wrapper, made_by, running
+from support.serving.wrapper_process import (
+    TRAINING_PYTHON,
+    WORKER_PYTHON,
+    Wrapper,
+    made_by,
+    running,
+)
 
 pytestmark = pytest.mark.integration
+UPGRADED = """
+from pathlib import Path
+from support.models.environments import import_package, install_library
+
+import_package(Path({folder!r}))
+install_library(Path({folder!r}, "site"), 2)
+print("null")
+"""
 BOMB = """
 import json
 from pathlib import Path
@@ -50,3 +64,11 @@ def test_the_pickle_bomb_is_triggered_when_the_digest_matches(tmp_path, bomb):
     wrapper = Wrapper(folder=tmp_path, package=folder / "package", parameters=parameters)
     assert_message(refusal(wrapper), "NoneType")
     assert (folder / "exploded").exists()
+
+
+def test_a_model_that_fails_its_self_check_is_not_served(tmp_path):
+    made_by(TRAINING_PYTHON, UPGRADED.format(folder=str(tmp_path)))
+    environ = {"PYTHONPATH": str(tmp_path / "site")}
+    reason = refusal(Wrapper(folder=tmp_path, package=tmp_path / "package", environ=environ))
+    assert "check rows differently" in reason
+    assert "scalekit 1 (now 2)" in reason

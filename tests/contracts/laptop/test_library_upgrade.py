@@ -4,7 +4,6 @@ uv downloads the old libraries from the package index. The tests run in this ord
 """
 
 import json
-import os
 import shlex
 import shutil
 import subprocess
@@ -21,65 +20,17 @@ import sluice
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import open_rollouts
 from sluice_package.environment.build import build_environment
-from sluice_package.environment.requirements import Requirements
 from support.cli.command_line import sluice as run
 from support.eventually import eventually
-from support.house import ROOT
+from support.models.generations import OLD, POLICY, draw, enter_project, train
 
 pytestmark = pytest.mark.filterwarnings("ignore::sluice.SluiceWarning")
-
-OLD = Requirements.parse("3.11", ["scikit-learn==1.2.2", "pandas==1.5.3", "numpy==1.24.4"])
-TRAIN = """
-import joblib, pandas as pd
-from sklearn import compose, impute, linear_model, pipeline, preprocessing
-rows = pd.read_csv("train.csv")
-encode = compose.make_column_transformer(
-    (impute.SimpleImputer(), ["a", "b"]),
-    (preprocessing.OneHotEncoder(handle_unknown="ignore"), ["plan"]),
-)
-model = pipeline.make_pipeline(encode, linear_model.LogisticRegression())
-joblib.dump(model.fit(rows.drop(columns="y"), rows["y"]), "model.pkl")
-print(model.predict_proba(pd.read_csv("sample.csv")[:50]).max(axis=1).tolist())
-"""
-STEPS = [
-    {"backtest": {"source": "past.csv", "onInconclusive": "Pause"}},
-    {"mirror": {"percent": 100}},
-    {"analysis": {"gates": ["quality"]}},
-]
-GATE = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "minSamples": 200}
-POLICY = {
-    "strategy": {"type": "Shadow", "steps": STEPS},
-    "gates": [GATE | {"margin": "0.1"}],
-    "rollback": {"bake": "0s"},
-}
-
-
-def draw(seed, size=1000):
-    rng = np.random.default_rng(seed)
-    rows = pd.DataFrame(rng.normal(size=(size, 2)).round(5), columns=["a", "b"])
-    return rows.assign(
-        b=rows["b"].mask(rows["b"] > 1),
-        plan=rng.choice(["basic", "pro", None], size),
-        y=np.where(rows["a"] + rng.normal(0, 0.7, size) > 0, "bad", "good"),
-    )
-
-
-def train(client, python):
-    done = subprocess.run([python, "-c", TRAIN], capture_output=True, check=True)
-    options = {"name": "risk", "target": "y", "training_data": "train.csv", "python": python}
-    model = client.import_model("model.pkl", "sample.csv", **options).model
-    return SimpleNamespace(model=model, expected=json.loads(done.stdout))
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     folder = tmp_path_factory.mktemp("upgrade")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.chdir(folder)
-        patch.setenv("SLUICE_ENVIRONMENTS", str(folder / "environments"))
-        patch.setenv("PATH", str(ROOT / ".uv" / "bin"), prepend=os.pathsep)
-        for seed, name in enumerate(("train", "sample", "past")):
-            draw(seed).to_csv(f"{name}.csv", index=False)
+    with enter_project(folder):
         client = sluice.Client()
         old, new = train(client, build_environment(OLD)), train(client, sys.executable)
         try:
@@ -135,7 +86,7 @@ def test_an_undo_returns_to_the_old_libraries(site):
 def test_the_dockerfile_builds_an_environment_that_the_model_finds(site, monkeypatch):
     assert run(site.folder, "environment", "image", site.old.model.uri, "--to", "image").stdout
     text = Path("image/Dockerfile").read_text().replace("/opt/environments", "image")
-    (step,) = (one.split()[2:] for one in text.splitlines() if one.startswith("RUN python"))
+    (step,) = (one.split()[2:] for one in text.splitlines() if "environment.build" in one)
     monkeypatch.setenv("SLUICE_ENVIRONMENTS", "image")
     subprocess.run([sys.executable, *step], check=True)
     found = sluice.load_model(site.old.model).predict(draw(1)[:50])["confidence"]

@@ -23,11 +23,13 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.streams.local import LocalStreams
 from sluice_operator.streams.watch import StreamIntervals, StreamWatch
+from sluice_package.environment.store import name_interpreter
 from sluice_package.package import ModelPackage
 from support.eventually import eventually
 from support.kafka.broker import PASSWORD, USERNAME, Broker
 from support.local.packages import CONTRACT, REGION
 from support.local.world import Laptop, children_of, is_alive, laptop_in, text_of
+from support.models.environments import import_package
 from support.models.packages import seal_loans, write_model
 from support.serving.process import free_ports
 from support.streams.home import StreamHome, create_stream
@@ -155,6 +157,32 @@ def test_a_bad_candidate_is_rolled_back_and_a_better_one_is_promoted_on_late_lab
     assert "stream: " in shop.laptop.sluice("rollout", "get", shop.name)
     shown = json.loads(shop.laptop.sluice("rollout", "get", shop.name, "-o", "json"))["stream"]
     assert {"scorer", "recorder", "labels"} <= {one["name"] for one in shown["workers"]}
+
+
+def test_records_wait_while_the_model_fails_its_self_check(
+    broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def restart_with(source: str) -> None:
+        laptop.sluice("down")
+        library.write_text(source)
+        broker.produce(stream["input"], [{"a": 1.0, "b": 10.0}])
+        laptop.up()
+
+    package, stream = import_package(tmp_path), create_stream(broker)
+    monkeypatch.setenv("SLUICE_ENVIRONMENTS", str(tmp_path / "environments"))
+    name_interpreter(ModelPackage.open(package), tmp_path / "origin")
+    (library,) = tmp_path.glob("origin/lib/*/*/scalekit.py")
+    original = library.read_text()
+    with laptop_in(tmp_path, in_process=True) as laptop:
+        shop = Shop(laptop, broker, stream)
+        shop.apply(package, strategy={"type": "Immediate"})
+        shop.until(lambda view: view["phase"] == "Healthy" and view["stream"]["lagging"] is False)
+        restart_with(original.replace("+ 1 *", "+ 20 *"))
+        shop.until(lambda view: view["phase"] != "Healthy" and "rows differently" in str(view))
+        restart_with(original)
+        eventually(lambda: len(broker.read_json(stream["output"])) >= 2, WITHIN, every=1)
+    assert [one["prediction"] for one in broker.read_json(stream["output"])] == [11, 11]
+    assert not broker.read_json(stream["rejected"])
 
 
 def test_a_stream_lags_while_its_broker_password_or_topic_is_wrong(

@@ -69,7 +69,7 @@ def deploy(stack: Stack) -> None:
     pipeline = {"name": "sluice-pipeline"}
     token = {"name": "sluice-ledger", "key": "training-token"}
     worker = ["python", "-m", "sluice_monitor.retraining.worker", "/project/sluice.yaml"]
-    pod = _build_pod(
+    pod = build_pod(
         command=[*worker, "--allow-source", PAST],
         resources={"requests": {"cpu": "500m"}},
         envFrom=[{"configMapRef": pipeline}, {"secretRef": pipeline}],
@@ -101,7 +101,7 @@ def start_webhook(stack: Stack) -> None:
     """The receiver that the stack's values name."""
     labels = {"app": "webhook"}
     head = {"apiVersion": "v1", "metadata": {"name": "webhook", "labels": labels}}
-    pod = _build_pod(command=["python", "-c", (FILES / "webhook.py").read_text()])
+    pod = build_pod(command=["python", "-c", (FILES / "webhook.py").read_text()])
     stack.apply(head | {"kind": "Pod", "spec": pod})
     stack.apply(head | {"kind": "Service", "spec": {"selector": labels, "ports": [{"port": 8080}]}})
 
@@ -112,7 +112,7 @@ def list_alerts(incident: str, status: str = "") -> list[Object]:
     return select_alerts(map(json.loads, lines), incident, status)
 
 
-def _build_pod(**container: object) -> Object:
+def build_pod(**container: object) -> Object:
     image = {"image": f"sluice-components:{version()}", "imagePullPolicy": "Never"}
     return {
         "restartPolicy": "Never",
