@@ -196,6 +196,8 @@ class ErasureOut(_Said):
     """Rows deleted from the log of served features. Omitted if 0."""
     recorded_inputs: int = 0
     """Rows deleted from the recorded inputs. Omitted if 0."""
+    archived_predictions: int = 0
+    """Rows deleted from the archive. Omitted if 0."""
 
 
 _Subjects = Annotated[list[Subject], Field(max_length=MAX_SUBJECTS)]

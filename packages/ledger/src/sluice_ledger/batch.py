@@ -128,6 +128,7 @@ class ErasureResult:
     reviews: int = 0
     served_rows: int = 0
     recorded_inputs: int = 0
+    archived_predictions: int = 0
 
 
 def sha256_digest(text: str) -> bytes:

@@ -90,6 +90,8 @@ class ErasureReport:
     """The fingerprints of the keys that the ledger has used but no longer has."""
     unlinked: int = 0
     """The number of subjects with predictions from before SQLite linked them to their requests."""
+    problem: str = ""
+    """Why the archive may still have records. The ledger continues to erase them."""
 
 
 class ErasureStore(Protocol):

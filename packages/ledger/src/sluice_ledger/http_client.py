@@ -42,7 +42,14 @@ from sluice_ledger.http_erasure import HttpErasure
 from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.prediction_log import PredictionPage
-from sluice_ledger.queries import QUERIES, CohortSegmentsQuery, PairedSegmentsQuery, Query, Result
+from sluice_ledger.queries import (
+    QUERIES,
+    CohortSegmentsQuery,
+    PairedSegmentsQuery,
+    Query,
+    RequestQuery,
+    Result,
+)
 from sluice_ledger.records import (
     Conflicts,
     KpiEvent,
@@ -249,7 +256,10 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
     def query(self, query: Query[Result]) -> Result:
         """See `Ledger.query`."""
         params = {name: value for name, value in query.to_dict().items() if value is not None}
-        return self._get(query.path, cast("type[Result]", query.result_type), params)
+        kind = cast("type[Result]", query.result_type)
+        if query.path == RequestQuery.path:  # it may read files of the archive
+            return self._call("GET", query.path, kind, params=params)
+        return self._get(query.path, kind, params)
 
     def read_predictions(self, deployment: str, cursor: int) -> PredictionPage:
         """See `Ledger.read_predictions`."""

@@ -169,6 +169,14 @@ class KeyResolver:
         requests = [(keys.get(request, request), at, rows) for request, at, rows in block.requests]
         return replace(block, requests=requests)
 
+    def resolve_requests(self, namespace: str, ids: set[str]) -> dict[str, str]:
+        """Return the key of every request ID, and claim it."""
+        keys: Keys = {}
+        if namespace and ids:
+            self.resolve_deployments(namespace, ())
+            keys = self._resolve_ids(namespace, _REQUEST, ids, claimed=ids)
+        return {one: keys.get(one, one) for one in ids}
+
     def keep_holders(self, requests: Collection[str]) -> None:
         """Claim requests before their erasure, so that it does not apply to other namespaces."""
         for request, namespace in self._load_holders(requests):
@@ -201,13 +209,13 @@ class KeyResolver:
     def _refuse_ambiguous(self, batches: Sequence[RecordBatch]) -> list[ResolvedBatch]:
         """Leave out the labels and events whose request ID is in use in several namespaces."""
         ids = {one.request_id for batch in batches for one in _list_outcomes(batch)}
-        claims = self._load_claims(_REQUEST, ids) if ids and self._is_shared() else ()
+        claims = self._load_claims(_REQUEST, ids) if ids and self.is_shared() else ()
         ambiguous = {one for one, _, is_qualified in claims if is_qualified}
         return [_leave_out(one, ambiguous) if ambiguous else ResolvedBatch(one) for one in batches]
 
     def _resolve_ids(self, namespace: str, kind: str, ids: set[str], claimed: set[str]) -> Keys:
         """Return the keys of IDs. Claim the qualified ones, and those in `claimed`."""
-        taken = self._find_taken_ids(namespace, kind, ids) if self._is_shared() else set()
+        taken = self._find_taken_ids(namespace, kind, ids) if self.is_shared() else set()
         self._claim(namespace, kind, taken, qualified=True, day=self._day)
         self._claim(namespace, kind, claimed - taken, qualified=False, day=self._day)
         return {one: qualify(namespace, one) for one in taken}
@@ -240,7 +248,8 @@ class KeyResolver:
         values = {"namespace": namespace, "qualified": qualified, "day": day.isoformat()}
         self._dialect.run(self._execute, _ADD_CLAIMS, (_digest(kind, one) for one in ids), **values)
 
-    def _is_shared(self) -> bool:
+    def is_shared(self) -> bool:
+        """Return whether several namespaces use the ledger, so that keys may be qualified."""
         return len(self._load_namespaces()) > 1
 
     def _load_namespaces(self) -> set[str]:

@@ -17,6 +17,7 @@ from pydantic import AfterValidator, Field
 from typing_extensions import override
 
 from sluice_ledger import logs, sums
+from sluice_ledger.archive import status as archive
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage
@@ -50,7 +51,13 @@ from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
 from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
 from sluice_ledger.snapshot import Snapshot
 from sluice_ledger.tags import list_replacements
-from sluice_ledger.ticks import SHOWN_CLASSES, TICK_SECONDS, age_in_ticks, last_matured_tick
+from sluice_ledger.ticks import (
+    SHOWN_CLASSES,
+    TICK_SECONDS,
+    age_in_ticks,
+    last_matured_tick,
+    to_tick,
+)
 from sluice_ledger.validation import Name
 
 MAX_MATURITY_SECONDS = 366 * 86_400.0
@@ -580,9 +587,22 @@ class ServedAgesQuery(Query[logs.ServedAges], name="served-ages"):
 
     @override
     def evaluate(self, snapshot: Snapshot) -> logs.ServedAges:
-        seconds = {}
+        seconds, scope = {}, archive.find_scope(snapshot.select, self.deployment)
         for revision in self.revisions:
             values = {"deployment": self.deployment, "revision": revision}
-            if (tick := snapshot.select(logs.LAST_SERVED, values)[0][0]) is not None:
+            ((tick,),) = snapshot.select(logs.LAST_SERVED, values)
+            if arrived := snapshot.select(archive.LAST_SERVED, {**values, **scope})[0][0]:
+                tick = max(tick or 0, min(to_tick(arrived), snapshot.tick))
+            if tick is not None:
                 seconds[revision] = (snapshot.tick - tick) * TICK_SECONDS
         return logs.ServedAges(seconds=seconds)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ArchiveQuery(Query[archive.ArchiveStatus], name="archive"):
+    """Count the archived predictions, and find the share that the database keeps."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> archive.ArchiveStatus:
+        scope = archive.find_scope(snapshot.select, self.deployment)
+        return archive.read_status(snapshot.select, snapshot.tick * TICK_SECONDS, scope)

@@ -17,7 +17,7 @@ from sluice_ledger.erasure import (
     list_spellings,
     name_key,
 )
-from sluice_ledger.errors import LedgerError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.snapshot import Execute
 from sluice_ledger.subject_index import SubjectIndex
 from sluice_ledger.subject_keys import add_key, load_keys
@@ -48,7 +48,10 @@ class SqlErasure(ABC):
 
     def erase(self, subject: str) -> ErasureResult:
         """Erase one subject. See `ErasureStore.erase_subjects`."""
-        counts = self.erase_subjects([subject]).counts
+        report = self.erase_subjects([subject])
+        if report.problem:
+            raise StoreError(report.problem, code="ArchiveUnavailable")
+        counts = report.counts
         return ErasureResult(**{one.name: counts.get(one.name, 0) for one in fields(ErasureResult)})
 
     def erase_subjects(self, subjects: Sequence[str], *, dry_run: bool = False) -> ErasureReport:
@@ -167,6 +170,7 @@ def _erase_stored(index: SubjectIndex, digests: set[bytes]) -> tuple[Counter[str
             f"SELECT subject, request_id, {row} FROM {table} WHERE subject {{digests}}", digests
         )
     ]
+    index.erase_archived(one.hex() for one in digests if len(one) == KEYED_BYTES)
     visits = index.run(_VISITS, digests)
     counts = index.erase_rows({RowKey(request, row) for _, request, row in links})
     counts["visits"] = len(visits)

@@ -23,16 +23,22 @@ from typing import Any, ClassVar, Protocol, TypeVar
 from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, RowKey
 from sluice_ledger.aggregate.segment_sums import add_waiting
 from sluice_ledger.aggregate.tally import find_pairs, identify_pair
+from sluice_ledger.archive.keys import hash_keys
 from sluice_ledger.batch import ALL_ROWS, RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.input_index import InputIndex, Places
-from sluice_ledger.namespaces import KeyResolver
+from sluice_ledger.namespaces import SEPARATOR, KeyResolver
 from sluice_ledger.records import Prediction
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.subject_keys import SubjectKeys, load_keys
 
 Answers = dict[RowKey, dict[str, Answer]]
 
+HAS_ARCHIVE = "EXISTS (SELECT 1 FROM archive_block) OR EXISTS (SELECT 1 FROM archive_file)"
+_ERASE_ARCHIVED = f"""
+INSERT INTO archive_erasure (hash) SELECT CAST(value AS bigint) FROM {{elements}}
+WHERE {HAS_ARCHIVE}
+"""
 _HAS_ROWS = "SELECT EXISTS (SELECT 1 FROM {table})"
 _LISTED = "SELECT subject FROM erased_subject WHERE subject {digests}"
 _ERASED = "SELECT request, row_index FROM erased WHERE request {digests}"
@@ -167,8 +173,9 @@ class SubjectIndex(ABC):
         answers = self._delete_predictions(rows)
         labelled = set(map(RowKey._make, self.delete("label", rows)))
         reviewed = self.delete("review", rows)
-        for table in self.DIALECT.copies:
+        for table in (*self.DIALECT.copies, "unsampled", "held_outcome"):
             self.delete(table, rows)
+        self.erase_archived(requests | {one.partition(SEPARATOR)[2] or one for one in requests})
         whole = [one.request_id for one in rows if one.row == ALL_ROWS]
         self.run(f"DELETE FROM subject WHERE {_OF_REQUESTS}", whole)
         # A resubmitted review row could be stored forever, so its tombstone never expires.
@@ -187,6 +194,10 @@ class SubjectIndex(ABC):
             conflicts=len(self.delete("conflict", rows)),
         )
 
+    def erase_archived(self, keys: Iterable[str]) -> None:
+        """Note request IDs or subjects whose files in the archive must be rewritten."""
+        self.run(_ERASE_ARCHIVED, hash_keys(keys))
+
     def delete(self, table: str, rows: Collection[RowKey], *columns: str) -> list[Sequence[Any]]:
         """Delete from a table, and return the request ID, row and `columns` of each record."""
         row = self.DIALECT.row_columns.get(table, "row_index")
@@ -201,6 +212,10 @@ class SubjectIndex(ABC):
 
     def _has_rows(self, table: str) -> bool:
         return bool(self.execute(_HAS_ROWS.format(table=table), {})[0][0])
+
+    @abstractmethod
+    def find_stored(self, requests: Collection[str]) -> set[str]:
+        """Return those of the requests that may have a prediction, a label or an event."""
 
     @abstractmethod
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:

@@ -77,6 +77,7 @@ class PostgresSubjects(SubjectIndex):
             "row_subject": "row_index",
             "review_subject": "row_index",
             "input_subject": str(ALL_ROWS),
+            "unsampled": "row_index",
         },
         copies=("row_subject", "labelled_answer"),
     )
@@ -86,6 +87,10 @@ class PostgresSubjects(SubjectIndex):
     ) -> None:
         super().__init__(partial(run_statement, connection), secrets, day, resolver)
         self._connection = connection
+
+    @override
+    def find_stored(self, requests: Collection[str]) -> set[str]:
+        return RequestIndex(self._connection).find_stored(requests)
 
     @override
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:

@@ -16,7 +16,9 @@ from typing_extensions import override
 
 from sluice_ledger.aggregate.aggregator import Aggregator
 from sluice_ledger.aggregate.commit_rows import LedgerPosition
-from sluice_ledger.base import DatabaseLedger
+from sluice_ledger.archive.intake import Intake
+from sluice_ledger.archive.ledger import ArchivingLedger
+from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_health import count_arrivals
@@ -42,13 +44,15 @@ from sluice_ledger.retention import Retention
 from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
 
+_LOCK_ARCHIVE = f"SELECT pg_try_advisory_xact_lock({0x534C5541})"
+
 
 def utc_today() -> date:
     """Return the current UTC date, which selects the partition."""
     return datetime.now(UTC).date()
 
 
-class PostgresLedger(PostgresMonitoring, DatabaseLedger):
+class PostgresLedger(PostgresMonitoring, ArchivingLedger):
     """A thread-safe `Ledger` in a PostgreSQL database."""
 
     _LINKS_UNKEYED: ClassVar[bool] = True
@@ -65,6 +69,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         clock: Callable[[], float] = time.time,
         secrets: Sequence[str] = (),
         retention: Retention | None = None,
+        *,
+        archive: ArchivePolicy | None = None,
     ) -> None:
         """Connect to the database and migrate it to the current schema version.
 
@@ -74,12 +80,14 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             clock: Returns seconds since the epoch, used to assign records to ticks.
             secrets: The secrets for the digests of subjects. See `sluice_ledger.subject_keys`.
             retention: The setting by which the caller maintains the partitions, if known.
+            archive: Where to archive the predictions that this object writes.
 
         Raises:
             StoreError: The database is unreachable, has a newer schema, or has fsync disabled.
             LedgerError: The URL is not a valid PostgreSQL URL.
         """
         self._today = today
+        self._archive = archive
         self._retention = retention
         self._secrets = secrets
         self._clock = clock
@@ -97,9 +105,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         with self._write_transaction("write") as (connection, present):
             index = RequestIndex(connection)
             resolver = self._build_resolver(connection, present, index)
-            resolved = resolver.resolve_batches(batches)
-            batches = [one.batch for one in resolved]
             subjects = PostgresSubjects(connection, self._secrets, present.day, resolver)
+            intake = Intake(subjects, self.read_archive_policy(), self._clock())
+            resolved = resolver.resolve_batches(intake.select(batches))
+            batches = [one.batch for one in resolved]
             self._admit(subjects, batches)
             existing = lookup.load_existing_rows(connection, batches, index)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
@@ -165,6 +174,19 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def close(self) -> None:
         """Close all connections."""
         self._engine.dispose()
+
+    @override
+    def read_archive_policy(self) -> ArchivePolicy | None:
+        return self._archive
+
+    @override
+    @contextlib.contextmanager
+    def _lock_archive(self) -> Generator[bool]:
+        """Hold the lock in a transaction, because a pooler does not preserve a session."""
+        with self._transaction("lock the archive") as connection:
+            is_locked = connection.exec_driver_sql(_LOCK_ARCHIVE).scalar_one()
+            connection.exec_driver_sql("SET LOCAL idle_in_transaction_session_timeout = 0")
+            yield is_locked
 
     def _find_period(self, connection: Connection) -> timedelta | None:
         execute = partial(run_statement, connection)

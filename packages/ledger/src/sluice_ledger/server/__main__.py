@@ -9,10 +9,12 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from functools import partial
 
 import uvicorn
 
+from sluice_ledger.archive.worker import ArchiveWorker
 from sluice_ledger.audit.copies import Checkpointer, Keep, append_checkpoint
 from sluice_ledger.audit.keys import read_secrets
 from sluice_ledger.errors import LedgerError
@@ -80,7 +82,14 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
     days = settings.retention_days
     retention = Retention(days=days, is_extensible=False) if days else Retention()
     connection = LedgerConnection(
-        partial(PostgresLedger, url, clock=clock, secrets=secrets, retention=retention)
+        partial(
+            PostgresLedger,
+            url,
+            clock=clock,
+            secrets=secrets,
+            retention=retention,
+            archive=settings.archive_policy,
+        )
     )
     checkpointer = Checkpointer(
         connection.ledger,
@@ -89,7 +98,12 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
         settings.checkpoint_seconds,
     )
     metrics.checkpoints_failing.set_function(checkpointer.is_failing)
+    archiver = ArchiveWorker(
+        lambda: nullcontext(connection.ledger()), lambda: bool(settings.archive)
+    )
+    metrics.archive_failing.set_function(lambda: archiver.is_failing)
     return Service(
+        archiver=archiver,
         checkpointer=checkpointer,
         connection=connection,
         committer=GroupCommitter(connection.ledger, settings.commit_records, metrics),

@@ -13,6 +13,7 @@ from pydantic import BaseModel, Field, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from sluice_ledger import api_types
+from sluice_ledger.archive.worker import ArchiveWorker
 from sluice_ledger.audit.copies import Checkpointer
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
@@ -71,22 +72,25 @@ class Service:
     committer: GroupCommitter
     maintenance: PartitionMaintenance
     checkpointer: Checkpointer
+    archiver: ArchiveWorker
     tokens: TokenStore
     memory_limit: BodyMemoryLimit
     metrics: Metrics
     body_bytes: int
 
     def start(self) -> None:
-        """Start the threads for writing, partition maintenance and checkpoints."""
+        """Start the threads for writing, partition maintenance, checkpoints and the archive."""
         self.committer.start()
         self.maintenance.start()
         self.checkpointer.start()
+        self.archiver.start()
 
     def close(self) -> None:
         """Write the queued records, then close the database connection."""
         self.committer.close()
         self.maintenance.close()
         self.checkpointer.close()
+        self.archiver.close()
         self.connection.close()
 
 

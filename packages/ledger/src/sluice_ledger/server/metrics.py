@@ -27,6 +27,11 @@ class Metrics:
             "1 if the last attempt to sign and copy a checkpoint of the audit log failed or hangs",
             registry=self.registry,
         )
+        self.archive_failing = Gauge(
+            "sluice_ledger_archive_failing",
+            "1 if the last attempt to update the archive of predictions failed",
+            registry=self.registry,
+        )
         self._measure_database()
         self._measure_retention()
 

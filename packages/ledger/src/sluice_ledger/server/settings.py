@@ -5,8 +5,18 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    Json,
+    SecretStr,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+)
 
+from sluice_ledger.archive.policy import ArchivePolicy, Location, Rate
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.server.request_body import BODY_BYTES
 
@@ -39,6 +49,12 @@ class Settings(BaseModel):
     retention_days: Annotated[int, Field(ge=1, le=3650)] | None = None
     """Whole days to keep records, by day of arrival. Later labels match no prediction. By default,
     30 days or 1.5 times the longest maturity of a gate, whichever is longer."""
+    archive: Location | None = None
+    """Directory or `s3://BUCKET/PATH` in which every prediction is archived as Parquet."""
+    sample_rate: Rate = 1.0
+    """Share of the predictions that the database keeps. Less than 1 requires an archive."""
+    sample_rates: Json[dict[str, Rate]] | None = None
+    """Other sample rates by deployment name, as a JSON object."""
     body_bytes: Annotated[int, Field(ge=1 << 10, le=1 << 30)] = BODY_BYTES
     """Maximum size of a request body."""
     waiting_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 34)] = 64 << 20
@@ -57,6 +73,23 @@ class Settings(BaseModel):
     """ConfigMap in the Pod's namespace to which each checkpoint is added."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
     """Minimum log level."""
+
+    @field_validator("sample_rate", "sample_rates")
+    @classmethod
+    def _require_archive(cls, value: object, info: ValidationInfo) -> object:
+        if value and value != 1 and info.data.get("archive", "invalid") is None:
+            raise ValueError(f"requires {PREFIX}ARCHIVE, which keeps the other predictions")
+        return value
+
+    @property
+    def archive_policy(self) -> ArchivePolicy | None:
+        """The settings of the archive, if there is one."""
+        if self.archive is None:
+            return None
+        rates = self.sample_rates or {}
+        return ArchivePolicy(
+            location=self.archive, sample_rate=self.sample_rate, sample_rates=rates
+        )
 
 
 def settings_of(environment: Mapping[str, str]) -> Settings:
@@ -91,8 +124,10 @@ def _format_problem(field: str, error_type: str, message: str, given: Mapping[st
             " enableServiceLinks: false in the Pod spec"
         )
     if error_type != "extra_forbidden":
-        shown = "" if field in {"database", "subject_keys"} else f" (got {given[field]!r})"
-        return f"{name}: {message}{shown}"
+        shown = (
+            "" if field in {"database", "subject_keys", "archive"} else f" (got {given[field]!r})"
+        )
+        return f"{name}: {message.removeprefix('Value error, ')}{shown}"
     near = get_close_matches(field, Settings.model_fields, n=1)
     return f"{name}: unknown setting" + (
         f"; did you mean {PREFIX}{near[0].upper()}?" if near else ""

@@ -18,6 +18,10 @@ from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
 from sluice_ledger.validation import MAX_ROW
 
 _LABELS = "SELECT request_id, row, label, labelled_by FROM label WHERE request_id {texts}"
+_STORED = " UNION ".join(
+    f"SELECT request_id FROM {table} WHERE request_id {{texts}}"  # noqa: S608 - constants
+    for table in ("prediction", "block", "label", "event")
+)
 _LINKS = "SELECT subject, request_id FROM subject WHERE request_id {texts}"
 _SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
 
@@ -44,6 +48,7 @@ class SqliteSubjects(SubjectIndex):
             "subject": str(ALL_ROWS),
             "row_subject": "row_index",
             "input_subject": str(ALL_ROWS),
+            "unsampled": "row_index",
         },
         copies=("row_subject", "correction"),
     )
@@ -51,6 +56,10 @@ class SqliteSubjects(SubjectIndex):
     def __init__(self, connection: sqlite3.Connection, resolver: KeyResolver) -> None:
         super().__init__(partial(run_statement, connection), (), lookup.DAY, resolver)
         self._connection = connection
+
+    @override
+    def find_stored(self, requests: Collection[str]) -> set[str]:
+        return {one for (one,) in self.run(_STORED, requests)}
 
     @override
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:

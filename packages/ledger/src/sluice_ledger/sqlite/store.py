@@ -1,6 +1,7 @@
 """The ledger in one SQLite file, for any number of readers and writers on one machine."""
 
 import contextlib
+import fcntl
 import json
 import os
 import shutil
@@ -19,7 +20,9 @@ from typing_extensions import override
 
 from sluice_ledger.aggregate.aggregator import Aggregator
 from sluice_ledger.aggregate.commit_rows import ExistingRows, LedgerPosition
-from sluice_ledger.base import DatabaseLedger
+from sluice_ledger.archive.intake import Intake
+from sluice_ledger.archive.ledger import ArchivingLedger
+from sluice_ledger.archive.policy import ArchivePolicy, read_policy
 from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.columns import from_blocks
@@ -71,7 +74,7 @@ WHERE classes <> excluded.classes OR are_texts <> excluded.are_texts
 """
 
 
-class SqliteLedger(SqliteMonitoring, DatabaseLedger):
+class SqliteLedger(SqliteMonitoring, ArchivingLedger):
     """A thread-safe `Ledger` in one SQLite file."""
 
     _LINKS_UNKEYED: ClassVar[bool] = False
@@ -121,6 +124,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         """See `BlockLedger.append_blocks`."""
         if self._namespace or not can_keep_blocks(blocks):
             return self.append_predictions(expand_blocks(blocks))
+        if self.read_archive_policy():
+            return self.append_predictions(from_blocks(blocks))
         filled = [one for one in blocks if one.predictions]
         with self._write_transaction() as (connection, before):
             subjects = SqliteSubjects(connection, self._build_resolver(connection))
@@ -145,9 +150,10 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         """See `DatabaseLedger.append`."""
         with self._write_transaction() as (connection, before):
             resolver = self._build_resolver(connection)
-            resolved = resolver.resolve_batches(batches)
-            batches = [one.batch for one in resolved]
             subjects = SqliteSubjects(connection, resolver)
+            intake = Intake(subjects, self.read_archive_policy(), self._clock())
+            resolved = resolver.resolve_batches(intake.select(batches))
+            batches = [one.batch for one in resolved]
             self._admit(subjects, batches)
             existing = lookup.load_for_batches(connection, batches, self._parsers)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
@@ -244,6 +250,24 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         """Close the file. Further calls raise `StoreError`."""
         with self._lock:
             self._connection.close()
+
+    @override
+    def read_archive_policy(self) -> ArchivePolicy | None:
+        return read_policy(self._path)
+
+    @override
+    @contextlib.contextmanager
+    def _lock_archive(self) -> Generator[bool]:
+        with contextlib.ExitStack() as stack:
+            is_locked = True
+            try:
+                file = stack.enter_context(self._path.with_name("archive.lock").open("a"))
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                is_locked = False
+            except OSError as error:
+                raise self._store_error("lock the archive", error) from error
+            yield is_locked
 
     def _prepare(self, connection: sqlite3.Connection) -> None:
         """Create or migrate the tables, unless another process has already done so."""

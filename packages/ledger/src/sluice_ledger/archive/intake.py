@@ -1,0 +1,159 @@
+"""Queues a commit's predictions for the archive, and selects the sample for the database."""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+from itertools import compress
+from operator import attrgetter
+from typing import Any, Final
+
+from pydantic_core import to_json
+
+from sluice_ledger.aggregate.commit_rows import RowKey
+from sluice_ledger.archive import outcomes
+from sluice_ledger.archive.outcomes import Selection
+from sluice_ledger.archive.policy import ArchivePolicy, select_sample
+from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
+from sluice_ledger.records import Prediction
+from sluice_ledger.subject_index import SubjectIndex
+
+_FIELDS: Final = tuple(one for one in Prediction.__slots__ if one not in {"deployment", "revision"})
+_STATE: Final = "SELECT EXISTS (SELECT 1 FROM erased), EXISTS (SELECT 1 FROM held_outcome)"
+_HAS_SKIPPED: Final = """
+SELECT EXISTS (SELECT 1 FROM archive_file WHERE sampled < row_count)
+    OR EXISTS (SELECT 1 FROM archive_block WHERE sampled < row_count AND body IS NOT NULL)
+"""
+_ADD_BLOCK: Final = """
+INSERT INTO archive_block
+    (digest, namespace, deployment, revision, arrived, row_count, sampled, served, body)
+VALUES (:digest, :namespace, :deployment, :revision, :now, :count, :sampled, :served, :body)
+ON CONFLICT DO NOTHING RETURNING sequence
+"""
+
+
+class Intake:
+    """The archive's part of one commit. Without a policy, it changes nothing."""
+
+    def __init__(self, index: SubjectIndex, policy: ArchivePolicy | None, now: float) -> None:
+        self._index, self._policy, self._now = index, policy, now
+        self._selections: list[Selection] = []
+
+    def select(self, batches: Sequence[RecordBatch]) -> Sequence[RecordBatch]:
+        """Return the batches for the database, after those of any released labels and events."""
+        if (policy := self._policy) is None:
+            return batches
+        index = self._index
+        ((has_erased, has_held),) = index.execute(_STATE, {})
+        has_erased = any([*map(self._erase_listed, batches), has_erased])
+        selections = [
+            self._select_predictions(one, policy, has_erased=has_erased) for one in batches
+        ]
+        released, predicted = [], set[str]()
+        for batch in (one.batch for one in selections):
+            predicted |= (own := {one.request_id for one in batch.predictions})
+            if has_held:
+                released += outcomes.release_outcomes(index, batch.namespace, own)
+        if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
+            selections = [
+                outcomes.select_outcomes(index, one, predicted, self._now) for one in selections
+            ]
+        self._selections = selections
+        return [*released, *(one.batch for one in selections)]
+
+    def report(self, results: tuple[BatchResult, ...]) -> tuple[BatchResult, ...]:
+        """Return the outcomes of the submitted batches, given those of the selected ones."""
+        if not self._selections:
+            return results
+        return tuple(map(Selection.report, self._selections, results[-len(self._selections) :]))
+
+    def _has_sampled(self, policy: ArchivePolicy) -> bool:
+        lowest = min((policy.sample_rate, *policy.sample_rates.values()))
+        return lowest < 1 or bool(self._index.execute(_HAS_SKIPPED, {})[0][0])
+
+    def _erase_listed(self, batch: RecordBatch) -> bool:
+        """Erase the requests of subjects on the erasure list, and return whether there are any."""
+        index = self._index
+        if not (listed := index.find_listed({one.subject for one in batch.subjects})):
+            return False
+        links = [one for one in batch.subjects if one.subject in listed]
+        keys = index.resolver.resolve_requests(batch.namespace, {one.request_id for one in links})
+        index.erase_rows({RowKey(keys[one.request_id], one.row) for one in links})
+        return True
+
+    def _drop_erased(self, batch: RecordBatch) -> Sequence[Prediction]:
+        resolver, namespace = self._index.resolver, batch.namespace
+        spellings = outcomes.spell_requests(
+            namespace if namespace and resolver.is_shared() else "",
+            {one.request_id for one in batch.predictions},
+        )
+        if not (erased := self._index.find_erased(spellings)):
+            return batch.predictions
+        keys = resolver.resolve_requests(namespace, {spellings[one] for one in erased})
+        return [
+            one
+            for one in batch.predictions
+            if {ALL_ROWS, one.row}.isdisjoint(erased.get(keys.get(one.request_id, ""), ()))
+        ]
+
+    def _select_predictions(
+        self, batch: RecordBatch, policy: ArchivePolicy, *, has_erased: bool
+    ) -> Selection:
+        if not batch.predictions:
+            return Selection(batch, BatchResult())
+        rows = self._drop_erased(batch) if has_erased else batch.predictions
+        fates, groups = Counter(erased=len(batch.predictions) - len(rows)), defaultdict(list)
+        for one in rows:
+            groups[one.deployment, one.revision].append(one)
+        chosen = set[int]()
+        for (deployment, _), own in groups.items():
+            rate = policy.get_rate(deployment)
+            mask = select_sample([one.subject or one.request_id for one in own], rate)
+            is_new = self._add_block(batch.namespace, own, mask, rate)
+            fates["new" if is_new else "known"] += mask.count(False)
+            chosen.update(map(id, compress(own, mask)))
+            # Otherwise, every probe is in the sample.
+            if is_new and (batch.subjects or rate < outcomes.PROBE_RATE):
+                skipped = {one.request_id for one in own if id(one) not in chosen}
+                outcomes.add_probes(self._index, skipped, self._now)
+        sample = replace(batch, predictions=tuple(one for one in rows if id(one) in chosen))
+        requests = {one.request_id for one in sample.records}
+        subjects = tuple(one for one in batch.subjects if one.request_id in requests)
+        rest = BatchResult(new=fates["new"], known=fates["known"], erased=fates["erased"])
+        return Selection(replace(sample, subjects=subjects), rest)
+
+    def _add_block(
+        self, namespace: str, rows: Sequence[Prediction], mask: list[bool], rate: float
+    ) -> bool:
+        """Queue the rows of one revision. Return False if the same rows were sent before."""
+        columns: dict[str, list[Any]] = {name: [*map(attrgetter(name), rows)] for name in _FIELDS}
+        for name in ("subject", "row_subject"):
+            if keyed := {one: self._key_subject(one) for one in set(columns[name]) if one}:
+                columns[name] = list(map(keyed.get, columns[name]))
+        first = rows[0]
+        head = {"namespace": namespace, "deployment": first.deployment, "revision": first.revision}
+        identity = _encode([head, columns["request_id"], columns["row"], columns["prediction"]])
+        columns["sampled"] = list(map(int, mask))
+        # A column of equal values is stored as that value.
+        body = {
+            name: one[0] if one.count(one[0]) == len(one) else one for name, one in columns.items()
+        }
+        values = {
+            **head,
+            "digest": sha256(identity).digest()[:16],
+            "now": self._now,
+            "count": len(rows),
+            "sampled": sum(mask),
+            "served": columns["mirrored"].count(False),
+            "body": _encode({**head, **body, "sample_rate": rate}),
+        }
+        return bool(self._index.execute(_ADD_BLOCK, values))
+
+    def _key_subject(self, text: str) -> str:
+        digest = self._index.keys.digest
+        return " ".join(digest(sha256_digest(one)).hex() for one in split_subject(text))
+
+
+def _encode(value: Any) -> bytes:
+    """Validation also accepts NumPy's numbers, and any mapping of segments."""
+    return to_json(value, fallback=lambda one: dict(one) if hasattr(one, "keys") else float(one))

@@ -1,0 +1,153 @@
+"""Separates the labels and events of the sample from all others.
+
+A label names neither its deployment nor its user, so only a lookup shows that it is in the sample.
+One without a match may be early. It is *held* for some hours, and released by its prediction.
+
+It may also be late, or have a wrong request ID. Recording every unsampled ID would cost as much as
+sampling saves, so `unsampled` records only the *probes*: a fixed share of the IDs, at any sample
+rate. A probe that is in neither place is unmatched.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from itertools import compress, groupby
+from typing import Final
+
+from pydantic_core import from_json, to_json
+
+from sluice_ledger.archive.policy import select_sample
+from sluice_ledger.batch import BatchResult, RecordBatch
+from sluice_ledger.namespaces import qualify
+from sluice_ledger.records import KpiEvent, Label
+from sluice_ledger.subject_index import SubjectIndex
+
+HOLD_SECONDS: Final = 6 * 3600
+PROBE_RATE: Final = 0.01
+MIN_PROBES: Final = 3
+"""If this many probes of a batch are unmatched and no record matches, all count as unmatched."""
+_HOLD: Final = """
+INSERT INTO held_outcome (request_id, row_index, body, namespace, arrived)
+SELECT {first}, CAST({second} AS integer), {third}, :namespace, :now FROM {rows}
+"""
+_RELEASE: Final = """
+DELETE FROM held_outcome
+WHERE request_id {texts} AND (namespace IN (:namespace, '') OR :namespace = '')
+RETURNING sequence, namespace, body
+"""
+_ADD_PROBES: Final = (
+    "INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}"
+)
+_PROBES: Final = "SELECT request_id FROM unsampled WHERE request_id {texts} AND subject IS NULL"
+_LINK: Final = """
+INSERT INTO unsampled (request_id, subject, arrived)
+SELECT {first}, decode({second}, 'hex'), :now FROM {rows}
+"""
+_WITH_INPUTS: Final = """
+SELECT request_id FROM review WHERE request_id {texts}
+UNION ALL SELECT request_id FROM input_request WHERE request_id {texts}
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The part of a batch that goes into the database, and the fate of the rest."""
+
+    batch: RecordBatch
+    rest: BatchResult
+    positions: Sequence[int] = ()
+    """The original position of each remaining label or event, if any was left out."""
+
+    def report(self, result: BatchResult) -> BatchResult:
+        """Return the outcome of the whole batch, given that of the part."""
+        fates = ("new", "known", "erased", "unanswered", "unsampled")
+        counts = {one: getattr(result, one) + getattr(self.rest, one) for one in fates}
+        refused = result.refused
+        if self.positions:
+            refused = tuple(replace(one, index=self.positions[one.index]) for one in refused)
+        return replace(result, **counts, refused=refused)
+
+
+def add_probes(index: SubjectIndex, unsampled: Collection[str], now: float) -> None:
+    """Record the probes among the IDs of unsampled requests."""
+    index.run(_ADD_PROBES, _select_probes(unsampled), now=now)
+
+
+def select_outcomes(
+    index: SubjectIndex, selection: Selection, predicted: set[str], now: float
+) -> Selection:
+    """Hold the labels and events that match neither a stored request nor one in `predicted`."""
+    batch = selection.batch
+    records: tuple[Label | KpiEvent, ...] = (*batch.labels, *batch.events)
+    requests = {one.request_id for one in records}
+    missing = requests - predicted - _find_known(index, batch, requests)
+    probes = _select_probes(missing)
+    unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
+    is_unmatched = missing == requests and unmatched == probes and len(probes) >= MIN_PROBES
+    missing -= unmatched
+    if not missing or (is_unmatched and batch.answered_only):
+        return selection
+    held = [one for one in records if one.request_id in missing]
+    rows = [(one.request_id, one.row, _format_outcome(one)) for one in held]
+    index.run(_HOLD, rows, namespace=batch.namespace, now=now)
+    _link_subjects(index, batch, missing, now)
+    rest, count = selection.rest, len(held)
+    return Selection(
+        replace(
+            batch,
+            labels=tuple(one for one in batch.labels if one.request_id not in missing),
+            events=tuple(one for one in batch.events if one.request_id not in missing),
+            subjects=tuple(one for one in batch.subjects if one.request_id not in missing),
+        ),
+        replace(rest, new=rest.new + count, unanswered=count)
+        if is_unmatched
+        else replace(rest, unsampled=count),
+        [place for place, one in enumerate(records) if one.request_id not in missing],
+    )
+
+
+def release_outcomes(
+    index: SubjectIndex, namespace: str, requests: Collection[str]
+) -> list[RecordBatch]:
+    """Remove and return the held records of some requests, in the order of their arrival."""
+    batches = []
+    held = sorted(map(tuple, index.run(_RELEASE, requests, namespace=namespace)))
+    for sender, rows in groupby(held, lambda one: one[1]):
+        records = [from_json(body) for _, _, body in rows]
+        labels = tuple(Label(**one) for one in records if "label" in one)
+        events = tuple(KpiEvent(**one) for one in records if "label" not in one)
+        batches.append(RecordBatch(labels=labels, events=events, namespace=sender))
+    return batches
+
+
+def spell_requests(namespace: str, requests: Collection[str]) -> dict[str, str]:
+    """Return the request IDs by each key under which they may be stored."""
+    qualified = {qualify(namespace, one): one for one in requests} if namespace else {}
+    return {one: one for one in requests} | qualified
+
+
+def _find_known(index: SubjectIndex, batch: RecordBatch, requests: set[str]) -> set[str]:
+    """Return the requests that have stored records, or that are erased."""
+    keys = spell_requests(batch.namespace if index.resolver.is_shared() else "", requests)
+    found = index.find_stored(keys) | index.find_erased(keys).keys()
+    found.update(one for (one,) in index.run(_WITH_INPUTS, keys))
+    listed = index.find_listed({one.subject for one in batch.subjects})
+    found.update(one.request_id for one in batch.subjects if one.subject in listed)
+    return {keys.get(one, one) for one in found}
+
+
+def _link_subjects(index: SubjectIndex, batch: RecordBatch, held: set[str], now: float) -> None:
+    """Keep whom a request is about, which its archived prediction may not specify."""
+    links = [one for one in batch.subjects if one.request_id in held]
+    keys = index.resolver.resolve_requests(batch.namespace, {one.request_id for one in links})
+    index.run(
+        _LINK, [(keys[one.request_id], index.keys.digest(one.subject)) for one in links], now=now
+    )
+
+
+def _select_probes(requests: Collection[str]) -> set[str]:
+    return set(compress(requests, select_sample(requests, PROBE_RATE)))
+
+
+def _format_outcome(record: Label | KpiEvent) -> str:
+    values = {name: getattr(record, name) for name in record.__slots__ if name != "subject"}
+    return to_json(values, fallback=float).decode()

@@ -1,0 +1,147 @@
+"""The format of the archive's files."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from itertools import chain
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+from pydantic_core import from_json
+
+from sluice_ledger.errors import StoreError
+
+SCHEMA: Final = pa.schema(
+    {
+        "namespace": pa.string(),
+        "deployment": pa.string(),
+        "revision": pa.string(),
+        "request_id": pa.string(),
+        "row_index": pa.int32(),
+        "prediction": pa.string(),
+        "confidence": pa.float64(),
+        "mirrored": pa.bool_(),
+        "predicted_at": pa.timestamp("us", "UTC"),
+        "segments": pa.map_(pa.string(), pa.string()),
+        "subject": pa.string(),
+        "row_subject": pa.string(),
+        "sampled": pa.bool_(),
+        "sample_rate": pa.float64(),
+    }
+)
+SUBJECTS: Final = ("subject", "row_subject")
+IDENTITY: Final = ("request_id", "row_index", "revision", "prediction")
+"""Rows of a deployment that are equal in these columns are duplicates."""
+_BLOCKS: Final = b"sluice.blocks"
+"""The metadata with the digests of a file's blocks, which therefore need not be written again."""
+_REPEATING: Final = [
+    one for one in SCHEMA.names if one not in {"request_id", "predicted_at", "confidence"}
+]
+_LAST_SECOND: Final = 253_402_214_400.0
+"""The last day of the year 9999. A client may send any number as the time."""
+
+
+def parse_blocks(blocks: Iterable[Sequence[Any]]) -> pa.Table:
+    """Return the rows of blocks, given the number of rows and the body of each."""
+    columns = defaultdict[str, Any](list)
+    for count, body in blocks:
+        for name, values in from_json(body, cache_strings="keys").items():
+            columns[name] += values if type(values) is list else [values] * count
+    seconds = pa.array(map(float, columns["at"]), pa.float64())
+    seconds = pc.min_element_wise(pc.max_element_wise(seconds, 0.0), _LAST_SECOND)
+    columns["predicted_at"] = pc.round(pc.multiply(seconds, 1e6)).cast(pa.int64())
+    columns["confidence"] = [one and float(one) for one in columns["confidence"]]
+    columns["sampled"] = pa.array(columns["sampled"], pa.int8())
+    columns["row_index"] = columns["row"]
+    return pa.table([columns[name] for name in SCHEMA.names], schema=SCHEMA)
+
+
+def drop_duplicates(table: pa.Table, earlier: Iterable[pa.Table] = ()) -> pa.Table:
+    """Return the first of equal rows, unless an earlier table has it."""
+    requests, seen = pc.unique(table["request_id"]), set()
+    for one in earlier:
+        seen.update(_list_identities(one.filter(pc.is_in(one["request_id"], requests))))
+    if not seen and len(requests) == len(table):
+        return table
+    mask = []
+    for row in _list_identities(table):
+        mask.append(row not in seen)
+        seen.add(row)
+    return table.filter(mask)
+
+
+def count_sampled(table: pa.Table) -> int:
+    """Return the number of rows that are in the sample."""
+    return int(pc.sum(table["sampled"], min_count=0).as_py())
+
+
+def list_keys(table: pa.Table) -> Iterable[str]:
+    """Return the request IDs and subjects by which a table must be found."""
+    subjects = (pc.unique(table[name]).drop_null().to_pylist() for name in SUBJECTS)
+    return chain(table["request_id"].to_pylist(), " ".join(chain(*subjects)).split())
+
+
+def select_rows(table: pa.Table, column: str, values: Collection[str]) -> pa.Table:
+    """Return the rows that have one of the values in a column."""
+    return table.filter(pc.is_in(table[column], pa.array(values, pa.string())))
+
+
+def select_subjects(table: pa.Table, column: str, subjects: set[str]) -> pa.Table:
+    """Return the rows that name one of the subjects in a column."""
+    cells = pc.unique(table[column]).drop_null().to_pylist()
+    return select_rows(table, column, [one for one in cells if subjects.intersection(one.split())])
+
+
+def list_rows(table: pa.Table, *names: str) -> Iterable[tuple[Any, ...]]:
+    """Return the values of some columns, row by row."""
+    return zip(*(table[name].to_pylist() for name in names), strict=True)
+
+
+def with_blocks(table: pa.Table, digests: Iterable[bytes]) -> pa.Table:
+    """Return the table with the digests of its blocks as metadata."""
+    return table.replace_schema_metadata({_BLOCKS: " ".join(map(bytes.hex, digests))})
+
+
+def list_blocks(table: pa.Table) -> list[str]:
+    """Return the digests of `with_blocks`, in hexadecimal."""
+    return str((table.schema.metadata or {}).get(_BLOCKS, b""), "ascii").split()
+
+
+def format_file(table: pa.Table) -> bytes:
+    """Return the content of a file."""
+    output = pa.BufferOutputStream()
+    with pq.ParquetWriter(
+        output,
+        table.schema,
+        compression="zstd",
+        use_dictionary=_REPEATING,
+        column_encoding={"predicted_at": "DELTA_BINARY_PACKED"},
+        write_page_checksum=True,
+        store_schema=False,
+    ) as writer:
+        writer.write_table(table)
+        writer.add_key_value_metadata(table.schema.metadata or {})
+    return bytes(output.getvalue())
+
+
+def parse_file(content: bytes, place: str, columns: Sequence[str] | None = None) -> pa.Table:
+    """Return the rows of a file.
+
+    Raises:
+        StoreError: The file is damaged.
+    """
+    try:
+        file = pq.ParquetFile(pa.BufferReader(content), page_checksum_verification=True)
+        table = file.read(columns, use_threads=False).select(columns or SCHEMA.names)
+        return table.replace_schema_metadata(file.metadata.metadata)
+    except (OSError, KeyError, pa.ArrowException) as error:
+        raise StoreError(
+            f"{place} is damaged: {error}",
+            hint="restore the file from a backup, or delete it",
+            code="ArchiveDamaged",
+        ) from error
+
+
+def _list_identities(table: pa.Table) -> Iterable[tuple[Any, ...]]:
+    return list_rows(table, *IDENTITY)

@@ -1,0 +1,433 @@
+"""A sample in the database, and every prediction in Parquet folders."""
+
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any
+
+import duckdb
+import numpy as np
+import pytest
+from sluice_ledger.archive.ledger import ArchivingLedger
+from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_sample
+from sluice_ledger.batch import digest_user, join_subjects
+from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.errors import StoreError
+from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.queries import (
+    ArchiveQuery,
+    CohortClassQuery,
+    KpiOutcomesQuery,
+    PairedOutcomesQuery,
+    RequestQuery,
+    ServedAgesQuery,
+)
+from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
+from sluice_ledger.records import Prediction, Target
+from sluice_ledger.retention import Retention
+from sluice_ledger.segments import REPLACED_KEY
+from sluice_ledger.server.settings import SettingsError, settings_of
+from sluice_ledger.sqlite.store import SqliteLedger
+from support.eventually import eventually
+from support.ledger.rows import answered, happened, queued, truth
+from support.ledger.service import service
+from support.ledger.world import Hands, new_database
+from support.servers.object_store import object_store
+from support.tiers import integration
+
+DAY = 86_400
+PAIRS = PairedOutcomesQuery(deployment="churn", stable="churn-a", candidate="churn-b", cursor=0)
+IDS = [f"r{one}" for one in range(1000)]
+NOBODY = 1e-9
+sqlite_only = pytest.mark.parametrize("site", ["sqlite"], indirect=True)
+
+
+@dataclass
+class Site:
+    home: Path
+    url: str
+    stack: ExitStack
+    clock: Hands = field(default_factory=Hands)
+
+    @property
+    def folder(self) -> Path:
+        return self.home / "archive"
+
+    def open(self, rate: float = 0.1, **more: Any) -> ArchivingLedger:
+        policy = ArchivePolicy(**{"location": str(self.folder), **more}, sample_rate=rate)
+        (self.home / POLICY_FILE).write_text(policy.model_dump_json())
+        (self.home / "retention-days").write_text("30")
+        ledger: ArchivingLedger = (
+            PostgresLedger(self.url, clock=self.clock, retention=Retention(), archive=policy)
+            if self.url
+            else SqliteLedger(self.home / "ledger.db", self.clock)
+        )
+        return self.stack.enter_context(ledger)
+
+    def select(self, columns: str = "count(*)", rest: str = "") -> list[Any]:
+        return duckdb.sql(f"SELECT {columns} FROM '{self.folder}/*/*.parquet' {rest}").fetchall()  # noqa: S608
+
+
+@pytest.fixture(params=["sqlite", integration("postgres")])
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
+    (tmp_path / "archive").mkdir()
+    with ExitStack() as stack:
+        yield Site(tmp_path, new_database() if request.param == "postgres" else "", stack)
+
+
+def of_users(revision: str = "churn-a", **more: Any) -> list[Prediction]:
+    """Five requests for each of 200 users."""
+    return [
+        answered(one, revision, subject=digest_user(f"user-{place % 200}"), **more)
+        for place, one in enumerate(IDS)
+    ]
+
+
+def record_inputs(ledger: ArchivingLedger, request: str) -> None:
+    policy = RecordingPolicy(sample_rate=1, max_bytes=1 << 20, retention_seconds=DAY)
+    ledger.set_recording("churn", policy)
+    head: dict[str, Any] = {"deployment": "churn", "revision": "churn-a", "types": {"x": "integer"}}
+    ledger.append_inputs(InputBlock(**head, requests=[(request, 1.0, [0])], body='{"x":[1]}'))
+
+
+def test_revisions_share_a_sample_of_whole_users_and_the_archive_has_all(site: Site) -> None:
+    ledger = site.open()
+
+    assert ledger.append_predictions(of_users()) == 1000
+    assert ledger.append_predictions(of_users("churn-b", mirrored=True)[::-1]) == 1000
+    taken = ledger.take_labels(map(truth, IDS), answered_only=True)
+    ledger.flush_archive()
+
+    assert 50 <= taken.new <= 150
+    assert (taken.unsampled, taken.unanswered, taken.refused) == (1000 - taken.new, 0, ())
+    assert ledger.query(PAIRS).same == taken.new
+    assert set(site.select("count(*), count_if(sampled)", "GROUP BY subject")) == {
+        (10, 0),
+        (10, 10),
+    }
+    status = ledger.query(ArchiveQuery(deployment="churn"))
+    assert (status.archived, status.sampled, status.waiting) == (2000, 2 * taken.new, 0)
+    assert (digest_user("user-1"),) not in site.select("subject")
+
+
+@sqlite_only
+def test_the_recall_of_a_rare_class_is_unbiased(site: Site) -> None:
+    ledger, random = site.open(0.2), np.random.default_rng(0)
+    labels = (random.random(20_000) < 0.02).astype(int)
+    found = labels * (random.random(20_000) < 0.6)
+    ledger.declare_targets([Target(deployment="churn", revision="churn-a", classes=("0", "1"))])
+    ledger.append_predictions(answered(str(at), said=str(one)) for at, one in enumerate(found))
+    ledger.append_labels(truth(str(at), str(one)) for at, one in enumerate(labels))
+    site.clock.turn(100)
+
+    rare = ledger.query(
+        CohortClassQuery(
+            deployment="churn", revision="churn-a", maturity_seconds=10, cursor=0, label="1"
+        )
+    )
+
+    assert rare.matured == pytest.approx(4000, abs=170)  # three standard errors, like the others
+    assert rare.labelled / rare.matured == pytest.approx(0.02, abs=0.007)
+    assert rare.wrong / rare.labelled == pytest.approx(0.4, abs=0.16)
+
+
+@sqlite_only
+@pytest.mark.parametrize("rates", [(0.1, 0.5), (0.5, 0.1), (0.005, 1.0)])
+def test_a_changed_rate_keeps_the_pairs_of_the_lower_one(
+    site: Site, rates: tuple[float, float]
+) -> None:
+    site.open(rates[0]).append_predictions(map(answered, IDS))
+    ledger = site.open(rates[1])
+    taken = ledger.take_labels(map(truth, IDS))
+    ledger.append_predictions(answered(one, "churn-b") for one in IDS)
+    ledger.flush_archive()
+
+    assert not taken.unanswered
+    assert ledger.query(PAIRS).same == sum(select_sample(IDS, min(rates)))
+    assert set(site.select("sample_rate, count(*)", "GROUP BY 1")) == {(one, 1000) for one in rates}
+
+
+def test_early_labels_and_events_wait_for_their_prediction(site: Site) -> None:
+    ledger = site.open(sample_rates={"churn": 1}).in_namespace("bank")
+    ledger.append_labels(truth(one, "0") for one in IDS[:50])
+    ledger.in_namespace("").append_labels(truth(one, correction=True) for one in IDS[:20])
+    ledger.in_namespace("shop").append_labels(map(truth, IDS[50:60]))
+    ledger.append_events(happened(one, one) for one in IDS[:30])
+    ledger.maintain_archive(is_thorough=True)
+
+    assert ledger.append_predictions(map(answered, IDS[:60])) == 60
+
+    labels = [one.label for one in ledger.read_labelled("churn", "churn-a", 0).answers]
+    assert sorted(labels) == ["0"] * 30 + ["1"] * 20
+    events = KpiOutcomesQuery(deployment="churn", revision="churn-a", cursor=0, name="purchase")
+    assert ledger.query(events).count == 30
+
+
+@sqlite_only
+def test_wrong_ids_and_invalid_labels_are_still_reported(site: Site) -> None:
+    ledger = site.open()
+    ledger.declare_targets([Target(deployment="churn", revision="churn-a", classes=("0", "1"))])
+    ledger.append_predictions(map(answered, IDS))
+
+    wrong = [ledger.take_labels(truth(f"x{one}") for one in IDS) for _ in range(2)]
+    invalid = ledger.take_labels(truth(one, "maybe") for one in IDS)
+
+    assert [(one.unanswered + one.known, one.unsampled) for one in wrong] == [(1000, 0)] * 2
+    assert [one.index for one in invalid.refused] == list(np.flatnonzero(select_sample(IDS, 0.1)))
+
+
+def test_recorded_inputs_get_their_labels_outside_the_sample(site: Site) -> None:
+    ledger = site.open(NOBODY)
+    ledger.append_predictions(map(answered, "ab"))
+    record_inputs(ledger, "a")
+    ledger.append_labels(map(truth, "ab"))
+    record_inputs(ledger, "b")
+
+    assert ledger.read_recording("churn").labelled == 2
+
+
+@sqlite_only
+def test_only_the_sample_is_queued_for_review(site: Site) -> None:
+    ledger = site.open()
+    ledger.append_predictions(map(answered, IDS))
+
+    assert ledger.append_reviews(map(queued, IDS)) == sum(select_sample(IDS, 0.1))
+
+
+def test_retries_are_archived_once(site: Site) -> None:
+    ledger = site.open()
+    ledger.append_predictions(map(answered, IDS[:500]))
+    assert ledger.append_predictions(answered(one, at=5.0) for one in IDS[:500]) == 0
+    ledger.append_predictions(map(answered, IDS[400:700]))
+    ledger.flush_archive()
+    for part in (IDS[10:20], IDS[600:]):
+        ledger.append_predictions(map(answered, part))
+        ledger.flush_archive()
+
+    assert site.select("count(*), count(DISTINCT request_id)") == [(1000, 1000)]
+
+
+def test_an_unsampled_request_is_found_before_and_after_it_is_in_a_file(site: Site) -> None:
+    ledger, request = site.open(NOBODY).in_namespace("bank"), 'é"\\\n'
+    tags = MappingProxyType({REPLACED_KEY: "=0"})
+    ledger.append_predictions([answered(request), answered(request, row=1, segments=tags)])
+    ledger.append_predictions([answered("odd", at=1e300, confidence=np.float32(0.5))])
+    ledger.in_namespace("shop").append_predictions([answered(request, "churn-b")])
+    query = RequestQuery(deployment="churn", request=request)
+
+    (part,) = ledger.query(query).parts
+    ledger.flush_archive()
+
+    assert (part.revision, part.rows, part.at, part.replaced) == ("churn-a", 2, 1000, {"0": 1})
+    assert ledger.query(query).parts == (part,)
+    assert [one.revision for one in ledger.in_namespace("shop").query(query).parts] == ["churn-b"]
+    ages = ServedAgesQuery(deployment="churn", revisions=("churn-a", "churn-b"))
+    assert ledger.query(ages).seconds == {"churn-a": 0}
+
+
+def test_an_erasure_covers_files_waiting_rows_and_later_records(site: Site) -> None:
+    ledger, ann = site.open(NOBODY).in_namespace("bank"), digest_user("ann")
+    couple = join_subjects(digest_user("bob"), ann)
+    ledger.in_namespace("shop").append_predictions([answered("own")])
+    ledger.append_predictions([answered("own", "churn-b"), answered("labelled")])
+    ledger.flush_archive()
+    ledger.append_predictions([answered("own", subject=ann), answered("rows", row=1)])
+    ledger.flush_archive()
+    ledger.append_predictions([answered("rows", row_subject=couple)])
+    ledger.append_labels([replace(truth("labelled"), subject="ann")])
+    record_inputs(ledger, "own")
+
+    assert ledger.erase_subjects(["ann"], dry_run=True).counts["archived_predictions"] == 2
+    report = ledger.erase_subjects(["eve", "ann"])
+    later = ledger.append_predictions([answered("own", "churn-c"), answered("new", subject=ann)])
+
+    assert (report.counts["archived_predictions"], report.counts["recorded_inputs"]) == (4, 1)
+    assert (report.found, report.problem, later) == ((1,), "", 0)
+    assert ledger.take_labels([truth("own")]).erased == 1
+    left = site.select("namespace, request_id, row_index", "ORDER BY 1")
+    assert left == [("bank", "rows", 1), ("shop", "own", 0)]
+
+
+def test_days_are_written_apart_and_expire_with_the_ledger(site: Site) -> None:
+    ledger = site.open(NOBODY)
+    ledger.append_predictions([answered("old")])
+    ledger.append_labels([truth("early")])
+    site.clock.turn(2 * DAY)
+    ledger.append_predictions([answered("new")])
+    ledger.maintain_archive()
+    assert site.select("request_id") == [("old",)]
+    (notes := next(site.folder.iterdir()) / "notes.txt").touch()
+
+    site.clock.turn(30 * DAY)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert site.select("request_id") == [("new",)]
+    assert (ledger.read_archive().archived, notes.exists()) == (1, True)
+    site.open(1).append_predictions([answered("early")])
+    assert not ledger.read_labelled("churn", "churn-a", 0).answers
+
+
+@sqlite_only
+@pytest.mark.parametrize("cause", ["No such file", "No space left"])
+def test_an_outage_is_reported_and_loses_neither_rows_nor_erasures(site: Site, cause: str) -> None:
+    ledger = site.open()
+    if cause == "No such file":
+        site.folder.rmdir()
+    else:
+        (site.folder / ".partial").symlink_to("/dev/full")
+    ledger.append_predictions(of_users())
+
+    assert cause in ledger.erase_subjects(["user-7"]).problem
+    assert cause in ledger.read_archive().problem
+    site.folder.mkdir(exist_ok=True)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert (site.select(), ledger.read_archive().problem) == ([(995,)], "")
+
+
+@sqlite_only
+def test_a_damaged_file_is_reported_and_blocks_no_other(site: Site) -> None:
+    ledger = site.open()
+    ledger.append_predictions([answered("a")])
+    ledger.flush_archive()
+    (file,) = site.folder.glob("*/*")
+    file.write_bytes(file.read_bytes()[:-9])
+    ledger.append_predictions([answered("b")])
+
+    with pytest.raises(StoreError, match=f"{file.name} is damaged"):
+        ledger.flush_archive()
+
+    file.unlink()
+    assert site.select("request_id") == [("b",)]
+    ledger.flush_archive()
+    assert ledger.read_archive().archived == 1
+
+
+@sqlite_only
+def test_a_restored_database_or_folder_repeats_nothing_and_stays_erased(site: Site) -> None:
+    with site.open() as ledger:
+        ledger.append_predictions(of_users()[:300])
+    backup = (site.home / "ledger.db").read_bytes()
+    with site.open() as ledger:
+        for part in (of_users()[300:600], of_users()[600:]):
+            ledger.append_predictions(part)
+            ledger.flush_archive()
+    (site.home / "ledger.db").write_bytes(backup)
+    shutil.copytree(site.folder, site.home / "copy")
+
+    ledger = site.open()
+    ledger.erase_subjects(["user-7"])
+    assert site.select() == [(995,)]
+    shutil.copytree(site.home / "copy", site.folder, dirs_exist_ok=True)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert (site.select(), ledger.read_archive().archived) == ([(995,)], 995)
+
+
+KILLED = """
+import os, pathlib, sys
+from sluice_ledger.archive.policy import read_policy
+file, url, syncs = pathlib.Path(sys.argv[1]), sys.argv[2], iter(range(int(sys.argv[3]), -1, -1))
+os.fsync = lambda _: next(syncs) or os.kill(os.getpid(), 9)
+if url:
+    from sluice_ledger.postgres.store import PostgresLedger
+    PostgresLedger(url, archive=read_policy(file)).flush_archive()
+from sluice_ledger.sqlite.store import SqliteLedger
+SqliteLedger(file).flush_archive()
+"""
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("site", "files"), [("sqlite", 0), ("postgres", 1)], indirect=["site"])
+def test_kill_9_while_a_file_is_written_loses_and_repeats_nothing(site: Site, files: int) -> None:
+    ledger = site.open()
+    ledger.append_predictions(map(answered, IDS[:600]))
+    command = [sys.executable, "-c", KILLED, str(site.home / "ledger.db"), site.url, str(files)]
+    assert subprocess.run(command, check=False).returncode == -signal.SIGKILL
+    assert len(list(site.folder.glob("*/*"))) == files
+
+    ledger.append_predictions(map(answered, IDS[600:]))
+    site.clock.turn(600)
+    eventually(ledger.maintain_archive)
+
+    assert site.select("count(*), count(DISTINCT request_id)") == [(1000, 1000)]
+    assert (ledger.read_archive().archived, list(site.folder.glob(".*"))) == (1000, [])
+
+
+@pytest.mark.integration
+def test_the_service_archives_in_a_bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sluice_ledger.archive.worker.PASS_SECONDS", 0.2)
+    clock, status = Hands(), ArchiveQuery(deployment="churn")
+    with ExitStack() as stack:
+        store = stack.enter_context(object_store(tmp_path))
+        for name, value in {**store.environment, "AWS_EC2_METADATA_DISABLED": "true"}.items():
+            monkeypatch.setenv(name, value)
+        settings = {"archive": "s3://lake/a/b/", "sample_rates": '{"churn": 0.1}'}
+        address = stack.enter_context(service(new_database(), tmp_path, clock, **settings))
+        ledger, http = stack.enter_context(address.ledger()), stack.enter_context(address.http())
+        ledger.append_predictions(of_users())
+        clock.turn(600)
+        eventually(lambda: "archive_failing 1.0" in http.get("/metrics").text, 60)
+        assert "check that the bucket exists" in ledger.query(status).problem
+        assert ledger.take_labels(map(truth, IDS)).unsampled > 800
+
+        (store.root / "lake").mkdir()
+        eventually(lambda: "archive_failing 0.0" in http.get("/metrics").text, 60)
+
+        assert ledger.query(status).archived == 1000
+        assert ledger.erase_subjects(["user-7"]).counts["archived_predictions"] == 5
+        assert ledger.query(RequestQuery(deployment="churn", request="r8")).parts
+        assert len(duckdb.read_parquet(f"{store.root}/lake/a/b/*/*.parquet")) == 995
+        clock.turn(40 * DAY)
+        assert not ledger.erase_subjects(["user-8"]).problem
+        assert not list(store.root.rglob("*.parquet"))
+
+
+@sqlite_only
+def test_the_blocks_of_a_model_server_are_sampled_as_whole_requests(site: Site) -> None:
+    ledger = site.open(0.5)
+    assert isinstance(ledger, SqliteLedger)
+    head: dict[str, Any] = {
+        "deployment": "churn",
+        "revision": "churn-a",
+        "mirrored": False,
+        "at": 1,
+    }
+    ledger.append_blocks(
+        [
+            PredictionBlock(
+                request_id=one, first_row=0, predictions=["1"] * 70, confidences=None, **head
+            )
+            for one in IDS[:10]
+        ]
+    )
+    ledger.flush_archive()
+
+    assert set(site.select("count_if(sampled)", "GROUP BY request_id")) == {(0,), (70,)}
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({"ARCHIVE": "s3://key:hunter2@lake/a"}, "without keys"),
+        ({"ARCHIVE": "s3://lake/a?secret_key=hunter2"}, "without keys"),
+        ({"ARCHIVE": "gs://lake"}, "a directory or s3://"),
+        ({"SAMPLE_RATE": "0.1"}, "requires SLUICE_LEDGER_ARCHIVE"),
+        ({"ARCHIVE": "a", "SAMPLE_RATES": '{"churn": 0}'}, "greater than 0"),
+    ],
+)
+def test_invalid_settings_are_refused_without_a_password(
+    given: dict[str, str], expected: str
+) -> None:
+    values = {"DATABASE": "x", "TOKENS_FILE": "x", **given}
+
+    with pytest.raises(SettingsError, match=expected) as raised:
+        settings_of({f"SLUICE_LEDGER_{name}": value for name, value in values.items()})
+
+    assert "hunter2" not in str(raised.value)

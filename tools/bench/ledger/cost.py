@@ -1,0 +1,398 @@
+"""Bytes and CPU time of the ledger, beside zstd Parquet and plain COPY of the same rows.
+
+    python tools/bench/ledger/cost.py [--rows 50000] [--days 60]
+    python tools/bench/ledger/cost.py --sample-rate 0.01 --rows 1000000 [--commit 500] [--users N]
+
+Needs Linux and PostgreSQL's programs, on PATH or from Debian. It starts its own PostgreSQL and
+ledger service on 127.0.0.1, and uses only the documented Python client and HTTP API.
+CPU time is that of the writer, the service and PostgreSQL. It excludes the model and the spool.
+Bytes include indexes, but not the WAL. The last line has the ratios to this run's baselines.
+With a sample rate, both figures include the archive, and VACUUM in place of autovacuum.
+"""
+
+import argparse
+import io
+import json
+import os
+import shutil
+import signal
+import socket
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import time
+import uuid
+from contextlib import ExitStack, closing, contextmanager, redirect_stdout, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import httpx
+import numpy as np
+import psutil
+import psycopg
+import pyarrow as pa
+import pyarrow.csv
+import pyarrow.parquet
+from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
+from sluice_ledger.batch import digest_user
+from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.queries import RequestQuery
+from sluice_ledger.records import Label, Prediction
+from sluice_ledger.url import open_ledger
+
+SHIPMENT = 500  # a server with 1,000 requests a second ships twice a second
+BATCH = 5000
+ROUND = 250_000
+MODEL = {"deployment": "risk", "revision": "risk-4f2a91c3"}
+SQL_TYPES = {"string": "text", "double": "float8", "int64": "integer", "bool": "boolean"}
+INPUT_TYPES = {"string": "string", "double": "float", "int64": "integer"}
+# Reads one list of predictions for each past day, and writes it with the clock set to that day.
+WRITE_HISTORY = """
+import datetime, json, sys, time
+days, real_time = json.load(sys.stdin), time.time
+time.time = lambda: real_time() - 86400 * len(days)
+class Shifted(datetime.datetime):
+    __slots__ = ()
+    now = classmethod(lambda cls, tz=None: cls.fromtimestamp(time.time(), tz))
+datetime.datetime = Shifted
+from sluice_ledger.records import Prediction
+from sluice_ledger.url import open_ledger
+ledger = open_ledger(sys.argv[1])
+while days:
+    ledger.append_predictions([Prediction(**row) for row in days[0]])
+    del days[0]
+ledger.close()
+"""
+rng = np.random.default_rng(0)
+
+
+class Cost(NamedTuple):
+    bytes: float
+    cpu: float
+
+
+def make_predictions(rows):
+    ids = [str(uuid.UUID(bytes=rng.bytes(16), version=4)) for _ in range(rows)]
+    return pa.table({
+        "request_id": ids,
+        "row": [0] * rows,
+        **{name: [value] * rows for name, value in MODEL.items()},
+        "prediction": rng.choice(["0", "1"], rows),
+        "confidence": rng.uniform(0.5, 1, rows),
+        "mirrored": [False] * rows,
+        "at": time.time() - np.arange(rows)[::-1] / 1000,
+    })  # fmt: skip
+
+
+def make_features(rows):
+    regions = ["north", "south", "east", "west", "centre"]
+    return pa.table(
+        {f"x{i}": rng.normal(size=rows).round(4) for i in range(12)}
+        | {f"n{i}": rng.integers(0, 100, rows) for i in range(4)}
+        | {f"c{i}": rng.choice(regions, rows) for i in range(4)}
+    )
+
+
+def make_labels(predictions):
+    keys = predictions.select(["request_id", "row", "at"]).take(rng.permutation(len(predictions)))
+    return keys.append_column("label", [rng.choice(["0", "1"], len(keys))])
+
+
+def split(table, size):
+    return [table.slice(start, size) for start in range(0, len(table), size)]
+
+
+def cpu_seconds():
+    """Return the CPU time of this process and all its descendants, including finished ones."""
+    total = time.process_time() + sum(os.times()[2:4])
+    for child in psutil.Process().children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            total += sum(child.cpu_times()[:4])
+    return total
+
+
+def measure(name, rows, size, write, parts):
+    bytes_before, cpu_before = size(), cpu_seconds()
+    for part in parts:
+        write(part)
+    cpu = cpu_seconds() - cpu_before
+    return report(name, Cost((size() - bytes_before) / rows, cpu / rows * 1e6))
+
+
+def report(name, cost):
+    print(f"{name:<52}{cost.bytes:8.0f} B{cost.cpu:9.1f} us", flush=True)
+    return cost
+
+
+def measure_predictions(name, ledger, size, table, commit):
+    def write(rows):
+        assert ledger.append_predictions([Prediction(**row) for row in rows]) == len(rows)
+
+    return measure(name, len(table), size, write, [one.to_pylist() for one in split(table, commit)])
+
+
+def measure_labels(name, ledger, size, table):
+    def write(rows):
+        result = ledger.take_labels([Label(**row) for row in rows])
+        assert (result.new, result.unanswered) == (len(rows), 0)
+
+    return measure(name, len(table), size, write, [one.to_pylist() for one in split(table, BATCH)])
+
+
+def measure_inputs(name, http, size, predictions, features):
+    def write(part):
+        requests, columns = part
+        block = {**MODEL, "requests": requests, "types": types, "withheld": [], "subjects": []}
+        body = json.dumps(columns, separators=(",", ":"))
+        http.post("/v1/inputs", json={**block, "body": body}).raise_for_status()
+
+    policy = {"sample_rate": 1, "max_bytes": 1 << 40, "retention_seconds": 86400}
+    http.post("/v1/recording", json={"deployment": "risk", "policy": policy}).raise_for_status()
+    types = {field.name: INPUT_TYPES[str(field.type)] for field in features.schema}
+    parts = [
+        ([(row["request_id"], row["at"], [0]) for row in keys.to_pylist()], values.to_pydict())
+        for keys, values in zip(split(predictions, 2000), split(features, 2000), strict=True)
+    ]
+    return measure(name, len(features), size, write, parts)
+
+
+def measure_baselines(name, table, commit, folder, database, repeats=4):
+    """Return the costs of Parquet and COPY. They are repeated, because CPU clocks are coarse."""
+
+    def write_parquet(_):
+        pyarrow.parquet.write_table(table, folder / f"{uuid.uuid4()}.parquet", compression="zstd")
+
+    def write_copy(part):
+        text = pa.BufferOutputStream()
+        pyarrow.csv.write_csv(part, text)
+        with database.cursor().copy(f'COPY "{name}" FROM STDIN (FORMAT csv, HEADER)') as copy:
+            copy.write(text.getvalue().to_pybytes())
+
+    columns = ", ".join(f'"{one.name}" {SQL_TYPES[str(one.type)]}' for one in table.schema)
+    database.execute(f'CREATE TABLE IF NOT EXISTS "{name}" ({columns})')
+    rows, parts = len(table) * repeats, split(table, commit) * repeats
+    return (
+        measure(
+            f"Parquet: {name}", rows, file_size(folder, "*.parquet"), write_parquet, range(repeats)
+        ),
+        measure(f"COPY: {name}", rows, database_size(database, "postgres"), write_copy, parts),
+    )
+
+
+def file_size(folder, pattern):
+    return lambda: sum(path.stat().st_size for path in folder.glob(pattern))
+
+
+def sqlite_size(path):
+    def read():  # the file's own size lags behind its WAL
+        with closing(sqlite3.connect(path)) as connection:
+            query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+            return connection.execute(query).fetchone()[0]
+
+    return read
+
+
+def database_size(connection, name):
+    return lambda: connection.execute("SELECT pg_database_size(%s)", [name]).fetchone()[0]
+
+
+def free_port():
+    for port in range(23100, 23500):
+        with socket.socket() as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError("no free port")
+
+
+@contextmanager
+def run_server(command, connect, stop=signal.SIGTERM, **options):
+    """Start a server, and yield the first result of `connect`."""
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL, **options) as server:
+        try:
+            for _ in range(240):
+                with suppress(psycopg.OperationalError, httpx.HTTPError):
+                    connection = connect()
+                    break
+                time.sleep(0.5)
+            else:
+                raise RuntimeError(f"{command} did not start")
+            yield connection
+        finally:
+            server.send_signal(stop)
+
+
+def run_postgres(folder, port):
+    initdb = Path(shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb")))
+    data = folder / "postgres"
+    data.mkdir()
+    options = {"cwd": data}
+    if os.getuid() == 0:  # PostgreSQL does not run as root
+        folder.chmod(0o755)
+        shutil.chown(data, "nobody")
+        options["user"] = "nobody"
+    create = [initdb, "-D", data, "-U", "sluice", "-A", "trust", "-E", "UTF8", "--no-sync"]
+    subprocess.run(create, check=True, capture_output=True, **options)
+    command = [initdb.resolve().with_name("postgres"), "-D", data, "-h", "127.0.0.1", "-k", ""]
+    command += ["-p", str(port), "-c", "autovacuum=off"]  # it would run in another measurement
+    url = f"postgresql://sluice@127.0.0.1:{port}/postgres"
+    return run_server(
+        command, lambda: psycopg.connect(url, autocommit=True), signal.SIGINT, **options
+    )
+
+
+@contextmanager
+def run_service(folder, database_url, **more):
+    """Yield the Python client and an HTTP client of a new ledger service."""
+    command, port = [sys.executable, "-m", "sluice_ledger.server"], free_port()
+    create = [*command, "token", "bench", "write", "label", "operate", "read", "erase"]
+    token, entry = subprocess.check_output(create, text=True).splitlines()
+    (folder / "tokens.json").write_text(f'{{"tokens": [{entry}]}}')
+    settings = {"DATABASE": database_url, "TOKENS_FILE": folder / "tokens.json"}
+    settings |= {"BIND": "127.0.0.1", "PORT": port, "RETENTION_DAYS": 400, **more}
+    env = {name: value for name, value in os.environ.items() if not name.startswith("SLUICE_")}
+    env |= {f"SLUICE_LEDGER_{name}": str(value) for name, value in settings.items()}
+    os.environ.update(SLUICE_LEDGER_TOKEN=token, NO_PROXY="127.0.0.1")
+    url, headers = f"http://127.0.0.1:{port}", {"authorization": f"Bearer {token}"}
+    with (
+        httpx.Client(base_url=url, headers=headers, timeout=120, trust_env=False) as http,
+        run_server(command, lambda: http.get("/readyz").raise_for_status(), env=env),
+        closing(open_ledger(url)) as ledger,
+    ):
+        yield ledger, http
+
+
+def compare(stack, rows, days):
+    """Print each cost, and return each with its Parquet and COPY baselines."""
+    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
+    database = stack.enter_context(run_postgres(folder, port))
+    database.execute("CREATE DATABASE ledger")
+    url, past = f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger", make_predictions(days * 500)
+    history = json.dumps([day.to_pylist() for day in split(past, 500)])
+    subprocess.run([sys.executable, "-c", WRITE_HISTORY, url], input=history, text=True, check=True)
+    service, http = stack.enter_context(run_service(folder, url))
+    local = stack.enter_context(closing(open_ledger(f"sqlite:///{folder}/ledger.db")))
+    size = database_size(database, "ledger")
+    ledgers = {"SQLite": (local, sqlite_size(folder / "ledger.db")), "PostgreSQL": (service, size)}
+    single, results = make_predictions(rows), {}
+    for kind, table, commit in (
+        ("one-row requests", single, SHIPMENT),
+        ("batch rows", make_predictions(rows), BATCH),
+    ):
+        baselines = measure_baselines(kind, table, commit, folder, database)
+        for engine, store in ledgers.items():
+            name = f"{engine}: {kind}"
+            results[name] = measure_predictions(name, *store, table, commit), *baselines
+
+    labels = make_labels(single)
+    baselines = measure_baselines("labels", labels, BATCH, folder, database)
+    for engine, store in ledgers.items():
+        name = f"{engine}: labels of one day"
+        results[name] = measure_labels(name, *store, labels), *baselines
+    name = f"PostgreSQL: labels of {days} days"
+    results[name] = measure_labels(name, service, size, make_labels(past)[: 2 * BATCH]), *baselines
+
+    table, features = make_predictions(rows), make_features(rows)
+    wide = pa.table(table.columns + features.columns, table.column_names + features.column_names)
+    baselines = measure_baselines("with 20 inputs", wide, SHIPMENT, folder, database)
+    inputs = measure_inputs("PostgreSQL: the 20 inputs alone", http, size, table, features)
+    total = Cost(*np.add(inputs, results["PostgreSQL: one-row requests"][0]))
+    return results | {"PostgreSQL: with 20 inputs": (total, *baselines)}
+
+
+def open_sampled(stack, folder, port, given):
+    """Return a ledger with an archive, the size of its database, and its maintenance."""
+    policy = ArchivePolicy(location=str(folder / "archive"), sample_rate=given.sample_rate)
+    (folder / "archive").mkdir()
+    if given.sqlite:
+        (folder / POLICY_FILE).write_text(policy.model_dump_json())
+        local = stack.enter_context(closing(open_ledger(f"sqlite:///{folder}/ledger.db")))
+        return local, sqlite_size(folder / "ledger.db"), local.flush_archive
+    url = f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger"
+    settings = {"ARCHIVE": policy.location, "SAMPLE_RATE": policy.sample_rate}
+    service, _ = stack.enter_context(run_service(folder, url, **settings))
+    direct = stack.enter_context(PostgresLedger(url, archive=policy))
+    database = stack.enter_context(psycopg.connect(url.replace("+psycopg", ""), autocommit=True))
+
+    def maintain():
+        direct.flush_archive()
+        database.execute("VACUUM archive_block")
+
+    return service, database_size(database, "ledger"), maintain
+
+
+def compare_sampled(stack, given):
+    """Like `compare`, but with an archive, and in rounds that alternate with the baselines."""
+    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
+    database = stack.enter_context(run_postgres(folder, port))
+    database.execute("CREATE DATABASE ledger")
+    ledger, stored, maintain = open_sampled(stack, folder, port, given)
+    archived, rounds = file_size(folder, "archive/*/*.parquet"), []
+    users = [digest_user(str(one)) for one in range(given.users)]
+
+    def size():
+        return stored() + archived()
+
+    for _ in range(max(given.rows // ROUND, 1)):
+        table = make_predictions(min(ROUND, given.rows))
+        if users:
+            table = table.append_column("subject", [rng.choice(users, len(table))])
+        with redirect_stdout(io.StringIO()):
+            baselines = measure_baselines(
+                "rows", table[:100_000], given.commit, folder, database, 1
+            )
+            written = measure_predictions("", ledger, size, table, given.commit)
+            moved = measure("", len(table), size, lambda _: maintain(), [None])
+        rounds.append([np.add(written, moved), *baselines])
+    name = f"{'SQLite' if given.sqlite else 'PostgreSQL'}: a sample of {given.sample_rate:.1%}"
+    means = map(Cost._make, np.mean(rounds, axis=0))
+    results = {name: tuple(map(report, (name, "Parquet", "COPY"), means))}
+    rows = sum(pyarrow.parquet.read_metadata(one).num_rows for one in folder.glob("archive/*/*"))
+    assert rows == len(rounds) * len(table)
+    print(f"{rows:,} rows in the archive, at {archived() / rows:.1f} B")
+    measure_lookups(ledger, size, table)
+    return results
+
+
+def measure_lookups(ledger, size, table):
+    def label(rows):
+        assert not ledger.take_labels([Label(**row) for row in rows]).unanswered
+
+    def find(request):
+        assert ledger.query(RequestQuery(deployment="risk", request=request)).parts
+
+    labels = make_labels(table)[: 10 * BATCH]
+    parts = [one.to_pylist() for one in split(labels, BATCH)]
+    measure("A label, while unsampled ones are held", len(labels), size, label, parts)
+    measure("Finding a request", 5, size, find, labels["request_id"][:5].to_pylist())
+    measure("Erasing a user", 1, lambda: 0, ledger.erase_subjects, [["0"]])
+    for child in psutil.Process().children():
+        if "sluice_ledger.server" in child.cmdline():
+            peak = Path(f"/proc/{child.pid}/status").read_text("ascii").split("VmHWM:")[1].split()
+            print(f"Peak memory of the service: {int(peak[0]) >> 10} MiB")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--rows", type=int, default=50_000, help="rows of each measurement")
+    parser.add_argument("--days", type=int, default=60, help="days that late labels refer to")
+    parser.add_argument("--sample-rate", type=float, help="measure a ledger with an archive")
+    parser.add_argument("--commit", type=int, default=SHIPMENT, help="its rows per commit")
+    parser.add_argument("--users", type=int, default=0, help="named users of its requests")
+    parser.add_argument("--sqlite", action="store_true", help="use SQLite for it")
+    given = parser.parse_args()
+    with ExitStack() as stack:
+        if given.sample_rate:
+            results = compare_sampled(stack, given)
+        else:
+            results = compare(stack, given.rows, given.days)
+    ratios = (
+        f"{name} {own.bytes / parquet.bytes:.2f}/{own.bytes / copy.bytes:.1f}"
+        f"/{own.cpu / copy.cpu:.1f}"
+        for name, (own, parquet, copy) in results.items()
+    )
+    print("ratios (bytes to Parquet/bytes to COPY/CPU to COPY):", "; ".join(ratios))
+
+
+if __name__ == "__main__":
+    main()
