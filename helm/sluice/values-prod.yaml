@@ -2,7 +2,7 @@
 #   operator.settings.prometheusUrl; database.host and database.existingSecret of ledger and mlflow;
 #   kfp.artifacts.host; on AWS S3, also artifacts.bucket of mlflow and kfp.
 # These values are optional, with the following defaults:
-#   mlflow.artifacts, seldon.packages: AWS S3, with the ServiceAccount's credentials;
+#   mlflow.artifacts, seldon.packages, ledger.archive: AWS S3, with the ServiceAccount's credentials;
 #   kfp.artifacts.credentials: the ServiceAccount's;
 #   kfp.database: a bundled MySQL server;
 #   ledger.tokens, and ledgerToken of operator and seldon: tokens that are generated once and kept.
@@ -27,6 +27,9 @@ object-store:
 ledger:
   replicas: 2
   database: {host: "", existingSecret: "", sslMode: require}
+  archive:
+    endpoint: ""
+    credentials: {name: ""}
   settings: {retentionDays: 180}
   resources:
     requests: {cpu: 500m, memory: 256Mi}

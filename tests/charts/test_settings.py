@@ -10,7 +10,7 @@ from sluice_ledger.server.auth import Scope, TokenStore
 from sluice_ledger.server.settings import settings_of as ledger_settings
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.settings import settings_of as operator_settings
-from support.charts.helm import CHARTS, Object, alone, named, profile, rendered, run
+from support.charts.helm import CHARTS, HelmError, Object, alone, named, profile, rendered, run
 
 SET_ELSEWHERE = {"identity", "kubeconfig", "bind", "ledger_token_file", "lease_namespace"}
 
@@ -114,6 +114,31 @@ def test_the_ledger_reads_its_defaults_from_the_chart() -> None:
     assert read.database.get_secret_value() == where
     assert (read.port, read.body_bytes) == (8080, 8 << 20)
     assert read.retention_days is None
+
+
+def test_the_ledger_archives_in_a_bucket_that_is_backed_up_or_in_a_claim() -> None:
+    bucket, rates = 'ledger.archive.bucket="lake"', 'ledger.archive.sampleRates={"churn":0.01}'
+    objects = rendered(
+        profile(
+            "prod",
+            bucket,
+            rates,
+            "backup.enabled=true",
+            'mlflow.artifacts.endpoint=""',
+            'mlflow.artifacts.bucket="own"',
+        )
+    )
+    policy = ledger_settings(environment(objects, "sluice-ledger")).archive_policy
+    assert policy
+    assert (policy.location, policy.get_rate("churn")) == ("s3://lake/predictions/", 0.01)
+    assert "--bucket=lake" in json.dumps(named(objects, "CronJob", "sluice-backup"))
+    objects = rendered(alone("ledger", 'archive.existingClaim="lake"', "archive.sampleRate=0.5"))
+    read = ledger_settings(environment(objects, "sluice-ledger"))
+    assert read.sample_rate == 0.5
+    assert f'"mountPath": "{read.archive}"' in json.dumps(objects)
+    for value, problem in ((bucket, "must include lake"), (rates, "would be lost")):
+        with pytest.raises(HelmError, match=problem):
+            rendered(profile("kind", value))
 
 
 def test_the_ledger_reads_a_retention_period_that_is_set() -> None:

@@ -4,6 +4,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 from sluice_base.version import VERSION
+from sluice_ledger.archive.policy import Rate
 from sluice_ledger.server.settings import Settings
 
 from tools.chart.part import (
@@ -166,12 +167,34 @@ class Audit(Part):
     """PersistentVolumeClaim to whose file `checkpoints` each checkpoint is also appended."""
 
 
+class Archive(Part):
+    """Daily Parquet folders with every prediction, so that the database can keep a sample."""
+
+    bucket: Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])?$")] = ""
+    """Existing bucket for the archive. Setting it enables the archive."""
+    path: Annotated[str, Field(pattern=r"^([\w.-]+/)*$")] = "predictions/"
+    """Path prefix in the bucket. Each ledger needs its own."""
+    existing_claim: Filled = ""
+    """PersistentVolumeClaim for the archive, instead of a bucket. All replicas mount it."""
+    sample_rate: Rate = 1.0
+    """Share of the predictions that the database keeps for gates and the monitor."""
+    sample_rates: dict[str, Rate] = Field(default={})
+    """Other sample rates, by the name of the ModelDeployment."""
+    endpoint: Url = ""
+    """URL of the object store. If empty, AWS S3 is used."""
+    region: str = "us-east-1"
+    """Region of the object store."""
+    credentials: SecretKeys = SecretKeys()
+    """Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's."""
+
+
 LedgerSettings: Any = settings_part(
     "LedgerSettings",
     Settings,
     without={
         *("database", "tokens_file", "port", "bind", "subject_keys"),
         *("audit_key_file", "checkpoint_file", "checkpoint_config_map"),
+        *("archive", "sample_rate", "sample_rates"),
     },
     instead={},
 )
@@ -193,6 +216,8 @@ class LedgerValues(Chart):
     subject_key_secret: Filled = ""
     """Secret with the keys for the digests of subjects in `subject-keys`, separated by commas, with
     the current one first. If empty, a key is generated and kept in the database."""
+    archive: Archive = Archive()
+    """Daily Parquet folders with every prediction, so that the database can keep a sample."""
     audit: Audit = Audit()
     """Signed checkpoints of the audit log."""
     service_account: Account = Account()

@@ -5,6 +5,7 @@ from pydantic import Field
 from tools.chart.backup_values import BackupValues
 from tools.chart.console_values import ConsoleValues
 from tools.chart.data_values import (
+    Archive,
     Artifacts,
     LedgerValues,
     MlflowValues,
@@ -58,7 +59,8 @@ class Umbrella(Part):
             user="ledger",
             host=f"{RELEASE}-postgresql",
             existing_secret=f"{RELEASE}-postgresql-ledger",
-        )
+        ),
+        archive=Archive(endpoint=f"http://{RELEASE}-object-store:8333", credentials=STORE),
     )
     """The ledger."""
     mlflow: MlflowValues = MlflowValues(

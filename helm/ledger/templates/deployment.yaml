@@ -1,6 +1,7 @@
-{{- include "sluice.reject" (list . (include "sluice.databaseProblems" . | fromJsonArray)) }}
+{{- include "sluice.reject" (list . (concat (include "sluice.databaseProblems" . | fromJsonArray) (include "ledger.archiveProblems" . | fromJsonArray))) }}
 {{- $name := include "sluice.fullname" . }}
 {{- $audit := include "ledger.audit" . | fromJson }}
+{{- $archive := default dict .Values.archive }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -46,6 +47,9 @@ spec:
             {{- if $audit.existingClaim }}
             - {name: SLUICE_LEDGER_CHECKPOINT_FILE, value: /var/lib/sluice/audit/checkpoints}
             {{- end }}
+            {{- if or $archive.bucket $archive.existingClaim }}
+            {{- include "ledger.archiveVariables" . | nindent 12 }}
+            {{- end }}
             - {name: SLUICE_LEDGER_PORT, value: "8080"}
             {{- range $setting, $value := .Values.settings }}
             {{- if not (kindIs "invalid" $value) }}
@@ -81,6 +85,9 @@ spec:
             {{- if $audit.existingClaim }}
             - {name: checkpoints, mountPath: /var/lib/sluice/audit}
             {{- end }}
+            {{- if $archive.existingClaim }}
+            - {name: archive, mountPath: /var/lib/sluice/archive}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
             {{- include "sluice.databaseCaMount" . | nindent 12 }}
       volumes:
@@ -99,6 +106,10 @@ spec:
         {{- end }}
         {{- with $audit.existingClaim }}
         - name: checkpoints
+          persistentVolumeClaim: {claimName: {{ tpl . $ }}}
+        {{- end }}
+        {{- with $archive.existingClaim }}
+        - name: archive
           persistentVolumeClaim: {claimName: {{ tpl . $ }}}
         {{- end }}
         - name: tmp

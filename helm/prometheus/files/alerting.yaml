@@ -304,6 +304,14 @@ groups:
           summary: The ledger in {{ $labels.namespace }} cannot write to its database
           description: Model servers buffer predictions on disk in the meantime. Check that the database is running and has free disk space.
           runbook_url: docs/operations/runbook.md#sluiceledgerstorefails
+      - alert: SluiceLedgerArchiveFails
+        expr: max by (namespace) (max_over_time(sluice_ledger_archive_failing[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The ledger in {{ $labels.namespace }} cannot update its archive of predictions
+          description: Predictions and erasures wait in the database, which grows in the meantime. The ledger's log names the cause.
+          runbook_url: docs/operations/runbook.md#sluiceledgerarchivefails
       - alert: SluiceAuditCheckpointsStopped
         # The range covers a new Pod's start and its first attempt.
         expr: max by (namespace) (max_over_time(sluice_ledger_checkpoints_failing[5m])) > 0

@@ -13,6 +13,13 @@
 {{- toJson $found }}
 {{- end }}
 
+{{- /* backup.archiveBucket: the bucket of the ledger's archive, if it is in the store that the Jobs can read. */ -}}
+{{- define "backup.archiveBucket" -}}
+{{- with and .Values.ledger.enabled .Values.mlflow.enabled .Values.ledger.archive }}
+{{- if eq (tpl (default "" .endpoint) $) (tpl $.Values.mlflow.artifacts.endpoint $) }}{{ default "" .bucket }}{{ end }}
+{{- end }}
+{{- end }}
+
 {{- /* backup.authorities: the certificate authorities that are configured, by database or "s3", as JSON. */ -}}
 {{- define "backup.authorities" -}}
 {{- $found := dict }}

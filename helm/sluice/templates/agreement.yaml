@@ -47,6 +47,18 @@
   (list "seldon" "packages.credentials.name" $store $keys "the Secret with the object store's credentials")
   (list "kfp" "artifacts.credentials.name" $store $keys "the Secret with the object store's credentials")
 }}
+{{- $archive := default dict .Values.ledger.archive }}
+{{- if and .Values.ledger.enabled $archive.bucket }}
+{{- if $archive.endpoint }}
+{{- $readings = append $readings (list "ledger" "archive.endpoint" $s3 $storeValues.enabled "the URL of your object store") }}
+{{- if and $storeValues.enabled (eq (tpl $archive.endpoint .) $s3) (not (has $archive.bucket $storeValues.buckets.names)) }}
+{{- $problems = append $problems (printf "object-store.buckets.names must include %s, which is ledger.archive.bucket" $archive.bucket) }}
+{{- end }}
+{{- end }}
+{{- if ($archive.credentials).name }}
+{{- $readings = append $readings (list "ledger" "archive.credentials.name" $store $keys "the Secret with the object store's credentials") }}
+{{- end }}
+{{- end }}
 {{- range $readings }}
 {{- $values := index $.Values (first .) }}
 {{- if $values.enabled }}

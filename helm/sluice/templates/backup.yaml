@@ -24,6 +24,7 @@
 {{- if and $store.enabled (eq (tpl .Values.mlflow.artifacts.endpoint .) (printf "http://%s-object-store:8333" .Release.Name)) }}
 {{- $buckets = concat $buckets $store.buckets.names }}
 {{- end }}
+{{- with include "backup.archiveBucket" . }}{{ $buckets = append $buckets . }}{{ end }}
 {{- range uniq $buckets }}
 {{- $create = append $create (printf "--bucket=%s" .) }}
 {{- end }}

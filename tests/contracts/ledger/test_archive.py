@@ -71,7 +71,7 @@ class Site:
         return self.stack.enter_context(ledger)
 
     def select(self, columns: str = "count(*)", rest: str = "") -> list[Any]:
-        return duckdb.sql(f"SELECT {columns} FROM '{self.folder}/*/*.parquet' {rest}").fetchall()  # noqa: S608
+        return duckdb.sql(f"SELECT {columns} FROM '{self.folder}/*/*.parquet' {rest}").fetchall()
 
 
 @pytest.fixture(params=["sqlite", integration("postgres")])

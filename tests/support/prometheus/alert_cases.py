@@ -255,6 +255,9 @@ CASES = {
         ),
         minutes=5,
     ),
+    "SluiceLedgerArchiveFails": Case(
+        series=(gauge("sluice_ledger_archive_failing{}", 0, 1, at_start=(0,) * 4),), minutes=15
+    ),
     "SluiceAuditCheckpointsStopped": Case(
         series=(gauge("sluice_ledger_checkpoints_failing{}", 0, 1, at_start=(0,) * 4),), minutes=15
     ),

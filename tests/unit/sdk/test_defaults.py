@@ -45,6 +45,7 @@ METHODS = {
     "incidents note": "add_incident_note",
     "key create": "create_key",
     "key show": "show_key",
+    "ledger archive": "configure_archive",
     "ledger event": "import_events",
     "ledger label": "import_labels",
     "ledger retention": "set_retention",

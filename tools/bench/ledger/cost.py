@@ -23,9 +23,17 @@ import sys
 import tempfile
 import time
 import uuid
-from contextlib import ExitStack, closing, contextmanager, redirect_stdout, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import (
+    AbstractContextManager,
+    ExitStack,
+    closing,
+    contextmanager,
+    redirect_stdout,
+    suppress,
+)
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import httpx
 import numpy as np
@@ -36,6 +44,7 @@ import pyarrow.csv
 import pyarrow.parquet
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
 from sluice_ledger.batch import digest_user
+from sluice_ledger.interface import Ledger
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import Label, Prediction
@@ -64,15 +73,18 @@ while days:
     del days[0]
 ledger.close()
 """
+Size = Callable[[], int]
 rng = np.random.default_rng(0)
 
 
 class Cost(NamedTuple):
+    """Bytes and microseconds of CPU time per row."""
+
     bytes: float
     cpu: float
 
 
-def make_predictions(rows):
+def _make_predictions(rows: int) -> pa.Table:
     ids = [str(uuid.UUID(bytes=rng.bytes(16), version=4)) for _ in range(rows)]
     return pa.table({
         "request_id": ids,
@@ -85,7 +97,7 @@ def make_predictions(rows):
     })  # fmt: skip
 
 
-def make_features(rows):
+def _make_features(rows: int) -> pa.Table:
     regions = ["north", "south", "east", "west", "centre"]
     return pa.table(
         {f"x{i}": rng.normal(size=rows).round(4) for i in range(12)}
@@ -94,16 +106,16 @@ def make_features(rows):
     )
 
 
-def make_labels(predictions):
+def _make_labels(predictions: pa.Table) -> pa.Table:
     keys = predictions.select(["request_id", "row", "at"]).take(rng.permutation(len(predictions)))
     return keys.append_column("label", [rng.choice(["0", "1"], len(keys))])
 
 
-def split(table, size):
+def _split(table: pa.Table, size: int) -> list[pa.Table]:
     return [table.slice(start, size) for start in range(0, len(table), size)]
 
 
-def cpu_seconds():
+def _cpu_seconds() -> float:
     """Return the CPU time of this process and all its descendants, including finished ones."""
     total = time.process_time() + sum(os.times()[2:4])
     for child in psutil.Process().children(recursive=True):
@@ -112,36 +124,46 @@ def cpu_seconds():
     return total
 
 
-def measure(name, rows, size, write, parts):
-    bytes_before, cpu_before = size(), cpu_seconds()
+def _measure(
+    name: str, rows: int, size: Size, write: Callable[[Any], object], parts: Iterable[Any]
+) -> Cost:
+    bytes_before, cpu_before = size(), _cpu_seconds()
     for part in parts:
         write(part)
-    cpu = cpu_seconds() - cpu_before
-    return report(name, Cost((size() - bytes_before) / rows, cpu / rows * 1e6))
+    cpu = _cpu_seconds() - cpu_before
+    return _report(name, Cost((size() - bytes_before) / rows, cpu / rows * 1e6))
 
 
-def report(name, cost):
+def _report(name: str, cost: Cost) -> Cost:
     print(f"{name:<52}{cost.bytes:8.0f} B{cost.cpu:9.1f} us", flush=True)
     return cost
 
 
-def measure_predictions(name, ledger, size, table, commit):
-    def write(rows):
+def _measure_predictions(
+    name: str, ledger: Ledger, size: Size, table: pa.Table, commit: int
+) -> Cost:
+    def write(rows: list[dict[str, Any]]) -> None:
         assert ledger.append_predictions([Prediction(**row) for row in rows]) == len(rows)
 
-    return measure(name, len(table), size, write, [one.to_pylist() for one in split(table, commit)])
+    return _measure(
+        name, len(table), size, write, [one.to_pylist() for one in _split(table, commit)]
+    )
 
 
-def measure_labels(name, ledger, size, table):
-    def write(rows):
+def _measure_labels(name: str, ledger: Ledger, size: Size, table: pa.Table) -> Cost:
+    def write(rows: list[dict[str, Any]]) -> None:
         result = ledger.take_labels([Label(**row) for row in rows])
         assert (result.new, result.unanswered) == (len(rows), 0)
 
-    return measure(name, len(table), size, write, [one.to_pylist() for one in split(table, BATCH)])
+    return _measure(
+        name, len(table), size, write, [one.to_pylist() for one in _split(table, BATCH)]
+    )
 
 
-def measure_inputs(name, http, size, predictions, features):
-    def write(part):
+def _measure_inputs(
+    name: str, http: httpx.Client, size: Size, predictions: pa.Table, features: pa.Table
+) -> Cost:
+    def write(part: Any) -> None:
         requests, columns = part
         block = {**MODEL, "requests": requests, "types": types, "withheld": [], "subjects": []}
         body = json.dumps(columns, separators=(",", ":"))
@@ -152,18 +174,25 @@ def measure_inputs(name, http, size, predictions, features):
     types = {field.name: INPUT_TYPES[str(field.type)] for field in features.schema}
     parts = [
         ([(row["request_id"], row["at"], [0]) for row in keys.to_pylist()], values.to_pydict())
-        for keys, values in zip(split(predictions, 2000), split(features, 2000), strict=True)
+        for keys, values in zip(_split(predictions, 2000), _split(features, 2000), strict=True)
     ]
-    return measure(name, len(features), size, write, parts)
+    return _measure(name, len(features), size, write, parts)
 
 
-def measure_baselines(name, table, commit, folder, database, repeats=4):
+def _measure_baselines(
+    name: str,
+    table: pa.Table,
+    commit: int,
+    folder: Path,
+    database: psycopg.Connection,
+    repeats: int = 4,
+) -> tuple[Cost, Cost]:
     """Return the costs of Parquet and COPY. They are repeated, because CPU clocks are coarse."""
 
-    def write_parquet(_):
+    def write_parquet(_: Any) -> None:
         pyarrow.parquet.write_table(table, folder / f"{uuid.uuid4()}.parquet", compression="zstd")
 
-    def write_copy(part):
+    def write_copy(part: Any) -> None:
         text = pa.BufferOutputStream()
         pyarrow.csv.write_csv(part, text)
         with database.cursor().copy(f'COPY "{name}" FROM STDIN (FORMAT csv, HEADER)') as copy:
@@ -171,21 +200,21 @@ def measure_baselines(name, table, commit, folder, database, repeats=4):
 
     columns = ", ".join(f'"{one.name}" {SQL_TYPES[str(one.type)]}' for one in table.schema)
     database.execute(f'CREATE TABLE IF NOT EXISTS "{name}" ({columns})')
-    rows, parts = len(table) * repeats, split(table, commit) * repeats
+    rows, parts = len(table) * repeats, _split(table, commit) * repeats
     return (
-        measure(
-            f"Parquet: {name}", rows, file_size(folder, "*.parquet"), write_parquet, range(repeats)
+        _measure(
+            f"Parquet: {name}", rows, _file_size(folder, "*.parquet"), write_parquet, range(repeats)
         ),
-        measure(f"COPY: {name}", rows, database_size(database, "postgres"), write_copy, parts),
+        _measure(f"COPY: {name}", rows, _database_size(database, "postgres"), write_copy, parts),
     )
 
 
-def file_size(folder, pattern):
+def _file_size(folder: Path, pattern: str) -> Size:
     return lambda: sum(path.stat().st_size for path in folder.glob(pattern))
 
 
-def sqlite_size(path):
-    def read():  # the file's own size lags behind its WAL
+def _sqlite_size(path: Path) -> Size:
+    def read() -> int:  # the file's own size lags behind its WAL
         with closing(sqlite3.connect(path)) as connection:
             query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
             return connection.execute(query).fetchone()[0]
@@ -193,11 +222,11 @@ def sqlite_size(path):
     return read
 
 
-def database_size(connection, name):
+def _database_size(connection: psycopg.Connection, name: str) -> Size:
     return lambda: connection.execute("SELECT pg_database_size(%s)", [name]).fetchone()[0]
 
 
-def free_port():
+def _free_port() -> int:
     for port in range(23100, 23500):
         with socket.socket() as probe, suppress(OSError):
             probe.bind(("127.0.0.1", port))
@@ -205,24 +234,27 @@ def free_port():
     raise RuntimeError("no free port")
 
 
+def _wait_for(connect: Callable[[], Any]) -> Any:
+    for _ in range(240):
+        with suppress(psycopg.OperationalError, httpx.HTTPError):
+            return connect()
+        time.sleep(0.5)
+    raise RuntimeError("a server did not start")
+
+
 @contextmanager
-def run_server(command, connect, stop=signal.SIGTERM, **options):
+def _run_server(
+    command: list[Any], connect: Callable[[], Any], stop: int = signal.SIGTERM, **options: Any
+) -> Iterator[Any]:
     """Start a server, and yield the first result of `connect`."""
     with subprocess.Popen(command, stderr=subprocess.DEVNULL, **options) as server:
         try:
-            for _ in range(240):
-                with suppress(psycopg.OperationalError, httpx.HTTPError):
-                    connection = connect()
-                    break
-                time.sleep(0.5)
-            else:
-                raise RuntimeError(f"{command} did not start")
-            yield connection
+            yield _wait_for(connect)
         finally:
             server.send_signal(stop)
 
 
-def run_postgres(folder, port):
+def _run_postgres(folder: Path, port: int) -> AbstractContextManager[Any]:
     initdb = Path(shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb")))
     data = folder / "postgres"
     data.mkdir()
@@ -236,15 +268,15 @@ def run_postgres(folder, port):
     command = [initdb.resolve().with_name("postgres"), "-D", data, "-h", "127.0.0.1", "-k", ""]
     command += ["-p", str(port), "-c", "autovacuum=off"]  # it would run in another measurement
     url = f"postgresql://sluice@127.0.0.1:{port}/postgres"
-    return run_server(
+    return _run_server(
         command, lambda: psycopg.connect(url, autocommit=True), signal.SIGINT, **options
     )
 
 
 @contextmanager
-def run_service(folder, database_url, **more):
+def _run_service(folder: Path, database_url: str, **more: Any) -> Iterator[Any]:
     """Yield the Python client and an HTTP client of a new ledger service."""
-    command, port = [sys.executable, "-m", "sluice_ledger.server"], free_port()
+    command, port = [sys.executable, "-m", "sluice_ledger.server"], _free_port()
     create = [*command, "token", "bench", "write", "label", "operate", "read", "erase"]
     token, entry = subprocess.check_output(create, text=True).splitlines()
     (folder / "tokens.json").write_text(f'{{"tokens": [{entry}]}}')
@@ -256,123 +288,132 @@ def run_service(folder, database_url, **more):
     url, headers = f"http://127.0.0.1:{port}", {"authorization": f"Bearer {token}"}
     with (
         httpx.Client(base_url=url, headers=headers, timeout=120, trust_env=False) as http,
-        run_server(command, lambda: http.get("/readyz").raise_for_status(), env=env),
+        _run_server(command, lambda: http.get("/readyz").raise_for_status(), env=env),
         closing(open_ledger(url)) as ledger,
     ):
         yield ledger, http
 
 
-def compare(stack, rows, days):
+def _compare(stack: ExitStack, rows: int, days: int) -> dict[str, tuple[Cost, ...]]:
     """Print each cost, and return each with its Parquet and COPY baselines."""
-    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
-    database = stack.enter_context(run_postgres(folder, port))
+    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), _free_port()
+    database = stack.enter_context(_run_postgres(folder, port))
     database.execute("CREATE DATABASE ledger")
-    url, past = f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger", make_predictions(days * 500)
-    history = json.dumps([day.to_pylist() for day in split(past, 500)])
+    url, past = (
+        f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger",
+        _make_predictions(days * 500),
+    )
+    history = json.dumps([day.to_pylist() for day in _split(past, 500)])
     subprocess.run([sys.executable, "-c", WRITE_HISTORY, url], input=history, text=True, check=True)
-    service, http = stack.enter_context(run_service(folder, url))
+    service, http = stack.enter_context(_run_service(folder, url))
     local = stack.enter_context(closing(open_ledger(f"sqlite:///{folder}/ledger.db")))
-    size = database_size(database, "ledger")
-    ledgers = {"SQLite": (local, sqlite_size(folder / "ledger.db")), "PostgreSQL": (service, size)}
-    single, results = make_predictions(rows), {}
+    size = _database_size(database, "ledger")
+    ledgers = {"SQLite": (local, _sqlite_size(folder / "ledger.db")), "PostgreSQL": (service, size)}
+    single, results = _make_predictions(rows), {}
     for kind, table, commit in (
         ("one-row requests", single, SHIPMENT),
-        ("batch rows", make_predictions(rows), BATCH),
+        ("batch rows", _make_predictions(rows), BATCH),
     ):
-        baselines = measure_baselines(kind, table, commit, folder, database)
+        baselines = _measure_baselines(kind, table, commit, folder, database)
         for engine, store in ledgers.items():
             name = f"{engine}: {kind}"
-            results[name] = measure_predictions(name, *store, table, commit), *baselines
+            results[name] = _measure_predictions(name, *store, table, commit), *baselines
 
-    labels = make_labels(single)
-    baselines = measure_baselines("labels", labels, BATCH, folder, database)
+    labels = _make_labels(single)
+    baselines = _measure_baselines("labels", labels, BATCH, folder, database)
     for engine, store in ledgers.items():
         name = f"{engine}: labels of one day"
-        results[name] = measure_labels(name, *store, labels), *baselines
+        results[name] = _measure_labels(name, *store, labels), *baselines
     name = f"PostgreSQL: labels of {days} days"
-    results[name] = measure_labels(name, service, size, make_labels(past)[: 2 * BATCH]), *baselines
+    results[name] = (
+        _measure_labels(name, service, size, _make_labels(past)[: 2 * BATCH]),
+        *baselines,
+    )
 
-    table, features = make_predictions(rows), make_features(rows)
+    table, features = _make_predictions(rows), _make_features(rows)
     wide = pa.table(table.columns + features.columns, table.column_names + features.column_names)
-    baselines = measure_baselines("with 20 inputs", wide, SHIPMENT, folder, database)
-    inputs = measure_inputs("PostgreSQL: the 20 inputs alone", http, size, table, features)
+    baselines = _measure_baselines("with 20 inputs", wide, SHIPMENT, folder, database)
+    inputs = _measure_inputs("PostgreSQL: the 20 inputs alone", http, size, table, features)
     total = Cost(*np.add(inputs, results["PostgreSQL: one-row requests"][0]))
     return results | {"PostgreSQL: with 20 inputs": (total, *baselines)}
 
 
-def open_sampled(stack, folder, port, given):
+def _open_sampled(
+    stack: ExitStack, folder: Path, port: int, given: argparse.Namespace
+) -> tuple[Ledger, Size, Callable[[], None]]:
     """Return a ledger with an archive, the size of its database, and its maintenance."""
     policy = ArchivePolicy(location=str(folder / "archive"), sample_rate=given.sample_rate)
     (folder / "archive").mkdir()
     if given.sqlite:
         (folder / POLICY_FILE).write_text(policy.model_dump_json())
         local = stack.enter_context(closing(open_ledger(f"sqlite:///{folder}/ledger.db")))
-        return local, sqlite_size(folder / "ledger.db"), local.flush_archive
+        return local, _sqlite_size(folder / "ledger.db"), local.flush_archive
     url = f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger"
     settings = {"ARCHIVE": policy.location, "SAMPLE_RATE": policy.sample_rate}
-    service, _ = stack.enter_context(run_service(folder, url, **settings))
+    service, _ = stack.enter_context(_run_service(folder, url, **settings))
     direct = stack.enter_context(PostgresLedger(url, archive=policy))
     database = stack.enter_context(psycopg.connect(url.replace("+psycopg", ""), autocommit=True))
 
-    def maintain():
+    def maintain() -> None:
         direct.flush_archive()
         database.execute("VACUUM archive_block")
 
-    return service, database_size(database, "ledger"), maintain
+    return service, _database_size(database, "ledger"), maintain
 
 
-def compare_sampled(stack, given):
+def _compare_sampled(stack: ExitStack, given: argparse.Namespace) -> dict[str, tuple[Cost, ...]]:
     """Like `compare`, but with an archive, and in rounds that alternate with the baselines."""
-    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
-    database = stack.enter_context(run_postgres(folder, port))
+    folder, port = Path(stack.enter_context(tempfile.TemporaryDirectory())), _free_port()
+    database = stack.enter_context(_run_postgres(folder, port))
     database.execute("CREATE DATABASE ledger")
-    ledger, stored, maintain = open_sampled(stack, folder, port, given)
-    archived, rounds = file_size(folder, "archive/*/*.parquet"), []
+    ledger, stored, maintain = _open_sampled(stack, folder, port, given)
+    archived, rounds = _file_size(folder, "archive/*/*.parquet"), []
     users = [digest_user(str(one)) for one in range(given.users)]
 
-    def size():
+    def size() -> int:
         return stored() + archived()
 
     for _ in range(max(given.rows // ROUND, 1)):
-        table = make_predictions(min(ROUND, given.rows))
+        table = _make_predictions(min(ROUND, given.rows))
         if users:
             table = table.append_column("subject", [rng.choice(users, len(table))])
         with redirect_stdout(io.StringIO()):
-            baselines = measure_baselines(
+            baselines = _measure_baselines(
                 "rows", table[:100_000], given.commit, folder, database, 1
             )
-            written = measure_predictions("", ledger, size, table, given.commit)
-            moved = measure("", len(table), size, lambda _: maintain(), [None])
+            written = _measure_predictions("", ledger, size, table, given.commit)
+            moved = _measure("", len(table), size, lambda _: maintain(), [None])
         rounds.append([np.add(written, moved), *baselines])
     name = f"{'SQLite' if given.sqlite else 'PostgreSQL'}: a sample of {given.sample_rate:.1%}"
     means = map(Cost._make, np.mean(rounds, axis=0))
-    results = {name: tuple(map(report, (name, "Parquet", "COPY"), means))}
+    results = {name: tuple(map(_report, (name, "Parquet", "COPY"), means))}
     rows = sum(pyarrow.parquet.read_metadata(one).num_rows for one in folder.glob("archive/*/*"))
     assert rows == len(rounds) * len(table)
     print(f"{rows:,} rows in the archive, at {archived() / rows:.1f} B")
-    measure_lookups(ledger, size, table)
+    _measure_lookups(ledger, size, table)
     return results
 
 
-def measure_lookups(ledger, size, table):
-    def label(rows):
+def _measure_lookups(ledger: Ledger, size: Size, table: pa.Table) -> None:
+    def label(rows: list[dict[str, Any]]) -> None:
         assert not ledger.take_labels([Label(**row) for row in rows]).unanswered
 
-    def find(request):
+    def find(request: str) -> None:
         assert ledger.query(RequestQuery(deployment="risk", request=request)).parts
 
-    labels = make_labels(table)[: 10 * BATCH]
-    parts = [one.to_pylist() for one in split(labels, BATCH)]
-    measure("A label, while unsampled ones are held", len(labels), size, label, parts)
-    measure("Finding a request", 5, size, find, labels["request_id"][:5].to_pylist())
-    measure("Erasing a user", 1, lambda: 0, ledger.erase_subjects, [["0"]])
+    labels = _make_labels(table)[: 10 * BATCH]
+    parts = [one.to_pylist() for one in _split(labels, BATCH)]
+    _measure("A label, while unsampled ones are held", len(labels), size, label, parts)
+    _measure("Finding a request", 5, size, find, labels["request_id"][:5].to_pylist())
+    _measure("Erasing a user", 1, lambda: 0, ledger.erase_subjects, [["0"]])
     for child in psutil.Process().children():
         if "sluice_ledger.server" in child.cmdline():
             peak = Path(f"/proc/{child.pid}/status").read_text("ascii").split("VmHWM:")[1].split()
             print(f"Peak memory of the service: {int(peak[0]) >> 10} MiB")
 
 
-def main():
+def main() -> None:
+    """Print the costs and their ratios."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--rows", type=int, default=50_000, help="rows of each measurement")
     parser.add_argument("--days", type=int, default=60, help="days that late labels refer to")
@@ -383,9 +424,9 @@ def main():
     given = parser.parse_args()
     with ExitStack() as stack:
         if given.sample_rate:
-            results = compare_sampled(stack, given)
+            results = _compare_sampled(stack, given)
         else:
-            results = compare(stack, given.rows, given.days)
+            results = _compare(stack, given.rows, given.days)
     ratios = (
         f"{name} {own.bytes / parquet.bytes:.2f}/{own.bytes / copy.bytes:.1f}"
         f"/{own.cpu / copy.cpu:.1f}"

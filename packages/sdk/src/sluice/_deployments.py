@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 _PLAN_ARGUMENTS: Final = {
-    f"--{name}": name.replace("-", "_") for name in ("rate", "label-coverage", "label-delay")
+    f"--{name}": name.replace("-", "_")
+    for name in ("rate", "label-coverage", "label-delay", "sample-rate")
 }
 _ARGUMENTS: Final = {
     f"--{name.replace('_', '-')}": name
@@ -181,6 +182,7 @@ class Deployments(ClientBase):
         rate: float | None = None,
         label_coverage: float = defaults.PLAN_LABEL_COVERAGE,
         label_delay: str | timedelta = defaults.PLAN_LABEL_DELAY,
+        sample_rate: float | None = None,
     ) -> list[RolloutPlan]:
         """Return the steps and gates of each ModelDeployment in a manifest, without applying it.
 
@@ -189,6 +191,8 @@ class Deployments(ClientBase):
             rate: The predictions per second that the forecast of days assumes. Defaults to 1.
             label_coverage: The share of the predictions that get a label.
             label_delay: The delay until a label arrives, such as `24h`.
+            sample_rate: The share of the predictions that the ledger's database keeps. Defaults to
+                that of the local ledger, or 1.
         """
         from sluice.services.policy.plan import build_plans, list_notes
 
@@ -199,6 +203,7 @@ class Deployments(ClientBase):
             rate=rate,
             label_coverage=label_coverage,
             label_delay=label_delay,
+            sample_rate=sample_rate,
         )
         return [
             RolloutPlan(

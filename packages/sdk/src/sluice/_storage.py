@@ -1,7 +1,8 @@
 """Retention and disk space in local mode."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from sluice._base import ClientBase
 from sluice._boundary import public
@@ -56,3 +57,30 @@ class Storage(ClientBase):
         from sluice.services.installation.local.retention import set_retention
 
         set_retention(self._target, days)
+
+    @public
+    def configure_archive(
+        self,
+        location: str | Path | None = None,
+        *,
+        sample_rate: float | None = None,
+        deployment: str | None = None,
+        flush: bool = False,
+    ) -> dict[str, Any]:
+        """Change the given settings of the local ledger's Parquet archive, and return its status.
+
+        Args:
+            location: A directory, `s3://BUCKET/PATH`, or `off`.
+            sample_rate: The share of the predictions that the database keeps.
+            deployment: The deployment that the rate applies to, instead of all.
+            flush: Whether to write the waiting predictions now.
+
+        Raises:
+            InvalidInputError: A setting is invalid, or the client is for a cluster.
+        """
+        from sluice.services.installation.local.archive import configure_archive
+
+        place = str(location) if location else None
+        return configure_archive(
+            self._target, place, sample_rate=sample_rate, deployment=deployment, flush=flush
+        )

@@ -23,6 +23,13 @@ def plan(
     label_delay: Annotated[
         str, typer.Option(help="delay until a label arrives, such as 24h")
     ] = defaults.PLAN_LABEL_DELAY,
+    sample_rate: Annotated[
+        float | None,
+        typer.Option(
+            help="share of the predictions that the ledger's database keeps",
+            show_default="that of the local ledger, or 1",
+        ),
+    ] = None,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
 ) -> None:
@@ -32,6 +39,12 @@ def plan(
     from sluice_cli.plan import show_plans
 
     plans = build_plans(
-        file, target, workspace, rate=rate, label_coverage=label_coverage, label_delay=label_delay
+        file,
+        target,
+        workspace,
+        rate=rate,
+        label_coverage=label_coverage,
+        label_delay=label_delay,
+        sample_rate=sample_rate,
     )
     show_plans(plans, output)

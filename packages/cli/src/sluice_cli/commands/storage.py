@@ -1,4 +1,4 @@
-"""`sluice gc` and `sluice ledger retention`: limit the data of local mode."""
+"""`sluice gc`, `sluice ledger retention` and `archive`: limit the data of local mode."""
 
 from typing import Annotated
 
@@ -82,3 +82,37 @@ def retention(
     kept = get_retention(target)
     period = f"for {format_count(kept, 'day')}" if kept else "without a time limit"
     print_result({"days": kept}, [f"The ledger keeps predictions {period}"], output)
+
+
+@with_target
+def archive(
+    target: Target,
+    location: Annotated[
+        str | None,
+        typer.Argument(help="a directory, `s3://BUCKET/PATH`, or `off`", show_default=False),
+    ] = None,
+    *,
+    sample_rate: Annotated[
+        float | None,
+        typer.Option(help="share of the predictions that the database keeps, such as 0.01"),
+    ] = None,
+    deployment: Annotated[
+        str | None, typer.Option(help="set the sample rate of this deployment only")
+    ] = None,
+    flush: Annotated[
+        bool, typer.Option("--flush", help="write the waiting predictions now")
+    ] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show or set where the local ledger archives every prediction as Parquet.
+
+    `sluice up` writes the files within ten minutes. Gates and the monitor judge the sample.
+    """
+    from sluice.services.installation.local.archive import configure_archive, format_archive
+
+    from sluice_cli.output import print_result
+
+    status = configure_archive(
+        target, location, sample_rate=sample_rate, deployment=deployment, flush=flush
+    )
+    print_result(status, format_archive(status), output)

@@ -87,11 +87,19 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
         if policy := self.read_archive_policy():
             self._finish(self._build_archiver(policy))
 
-    def forget_archive(self) -> None:
-        """Delete the index of an archive that is no longer used. Its files stay."""
+    def stop_archive(self, remove_policy: Callable[[], None]) -> ArchiveStatus:
+        """Write all predictions, delete the index, and return the last status. The files stay."""
+        policy = self.read_archive_policy()
+        assert policy
+        self.flush_archive()
+        with self._begin_subjects():  # writers read the policy under this lock
+            remove_policy()
+        self._finish(self._build_archiver(policy))
         with self._begin_write() as execute:
+            status = read_status(execute, self._clock())
             for table in ("file", "key", "erasure", "problem", "block"):
                 execute(f"DELETE FROM archive_{table}", {})  # noqa: S608 - constants
+        return replace(status, location=policy.location)
 
     @override
     def query(self, query: Query[Result]) -> Result:

@@ -83,7 +83,8 @@ def select_outcomes(
     probes = _select_probes(missing)
     unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
     is_unmatched = missing == requests and unmatched == probes and len(probes) >= MIN_PROBES
-    missing -= unmatched
+    if not is_unmatched:
+        missing -= unmatched
     if not missing or (is_unmatched and batch.answered_only):
         return selection
     held = [one for one in records if one.request_id in missing]

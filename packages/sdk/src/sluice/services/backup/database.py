@@ -76,6 +76,8 @@ LAYOUTS: Final = {
             ("ledger_version", "arrival", "request_index", "namespace", "deployment_owner"), "true"
         )
         | dict.fromkeys(("audit_head", "audit_body", "audit_checkpoint"), "true")
+        # The ledger can rebuild its index of the archive from the files.
+        | dict.fromkeys(("archive_file", "archive_key", "archive_problem"), "true")
         # The operator records the policies as soon as it starts.
         | {"audit_entry": f"kind IN {STARTUP_KINDS}", "recording": "true"},
     ),

@@ -15,6 +15,7 @@ from sluice_components.project.field_types import parse_duration
 from sluice_components.registry_address import find_local_path
 from sluice_components.workspace import lock_workspace
 from sluice_kube.resources import TRAINING_RUN
+from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
@@ -24,6 +25,7 @@ from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
+from sluice.services.installation.local.archive import flush_archive
 from sluice.services.installation.local.retention import expire_records
 from sluice.services.installation.model_registry import open_workspace
 from sluice.services.installation.target import Target
@@ -109,6 +111,11 @@ def collect_garbage(
     )
     collector.clean_workspace(models=models)
     collector.clean_home()
+    try:
+        if not dry_run:
+            flush_archive(collector.home)
+    except StoreError as error:
+        collector.skipped.append(f"the ledger's archive: {error}")
     return GarbageCollection(
         dry_run=dry_run,
         freed=tuple(collector.freed),

@@ -105,9 +105,12 @@ def _combine(reports: dict[int, ErasureReport]) -> Removal:
         counts=sum((Counter(one.counts) for one in reports.values()), Counter()),
         found={start + n for start, one in reports.items() for n in (*one.found, *one.listed)},
         notes=tuple(notes),
-        problem=lost
-        and f"cannot find the records that were stored with the subject key {lost}; add its secret"
-        " to SLUICE_LEDGER_SUBJECT_KEYS of the ledger service",
+        problem=[*reports.values()][-1].problem
+        or (
+            lost
+            and f"cannot find the records that were stored with the subject key {lost}; add its"
+            " secret to SLUICE_LEDGER_SUBJECT_KEYS of the ledger service"
+        ),
     )
 
 

@@ -1,6 +1,7 @@
 """Explains the steps and gates of a ModelDeployment before it is applied."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from math import inf
@@ -27,6 +28,7 @@ from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
 from sluice_judge.gates import fill_gate
 from sluice_judge.pairs.measures import MEASURES
+from sluice_ledger.archive.policy import read_policy
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import find_objectives
@@ -48,6 +50,7 @@ from sluice.services.policy.plan_forecast import (
 )
 from sluice.services.policy.plan_model import PlannedModel, describe_server, read_model
 from sluice.services.policy.plan_routes import plan_routes
+from sluice.services.policy.plan_storage import StorageForecast, list_storage_notes
 from sluice.services.rollouts.hypotheses import (
     describe_harm,
     describe_safety,
@@ -68,13 +71,19 @@ def build_plans(
     rate: float | None,
     label_coverage: float,
     label_delay: str | timedelta,
+    sample_rate: float | None = None,
 ) -> list[Plan]:
     """Return the plan of each ModelDeployment, using the given templates and the applied ones.
 
     Raises:
         SpecError: An option is invalid, there is no ModelDeployment, or a template is missing.
     """
-    traffic = LabelTraffic(rate=rate, coverage=label_coverage, delay=parse_label_delay(label_delay))
+    traffic = LabelTraffic(
+        rate=rate,
+        coverage=label_coverage,
+        delay=parse_label_delay(label_delay),
+        sample_rate=sample_rate,
+    )
     found, source = read_manifest(manifest)
     installation = choose_installation(target)
     place = installation.open_objects()
@@ -86,8 +95,10 @@ def build_plans(
         )
     existing = set(place.deployments())
     warn_about_cluster(find_invalid_names(found.deployments, existing))
-    plans = []
+    plans, ledger = [], installation.locate_file("ledger.db")
     for wanted in found.deployments:
+        if sample_rate is None and ledger and (archive := read_policy(ledger)):
+            traffic = replace(traffic, sample_rate=archive.get_rate(wanted.metadata.name))
         spec = place.in_force(wanted.spec, found.gates)
         if server := spec.model.server:
             model = describe_server(server)
@@ -101,6 +112,13 @@ def build_plans(
             retention_advice=installation.retention_advice,
         )
         plan = _build_plan(wanted, spec, target, model, forecast)
+        plan["storage"] = StorageForecast(
+            traffic=traffic,
+            retention=kept,
+            is_cluster=ledger is None,
+            recording=spec.recording,
+            inputs=model.inputs,
+        ).to_dict(plan["name"], plan["gates"])
         applied = open_rollouts(target).find(plan["name"]) if plan["name"] in existing else {}
         routes = plan_routes(plan, spec, applied)
         plans.append(plan | {"routes": [one.to_dict(target) for one in routes]})
@@ -330,6 +348,7 @@ def list_notes(one: Plan) -> list[str]:
         *_format_builtin_notes(one),
         _format_error_rates(one),
         *_format_view_notes(one),
+        *list_storage_notes(one["storage"]),
         *list_warnings(one),
         *(["Routes to a verdict, fastest first:"] if one["routes"] else []),
         *(f"  - {format_route(route)}" for route in one["routes"]),

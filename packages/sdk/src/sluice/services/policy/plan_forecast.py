@@ -44,8 +44,15 @@ class LabelTraffic:
     rate: float | None = None
     coverage: float = defaults.PLAN_LABEL_COVERAGE
     delay: timedelta = _DELAY
+    sample_rate: float | None = None
+    """The share of the predictions that gates see, or None for a ledger without an archive."""
 
     def __post_init__(self) -> None:
+        if self.sample_rate is not None and not 0 < self.sample_rate <= 1:
+            raise SpecError(
+                Text("{--sample-rate} {:g}: must be above 0 and at most 1", self.sample_rate),
+                code="OutOfRange",
+            )
         if self.rate is not None and not _MIN_RATE <= self.rate < inf:
             raise SpecError(
                 Text(
@@ -89,6 +96,7 @@ class LabelForecast:
             "rate": self.traffic.rate or RATE,
             "isRateAssumed": self.traffic.rate is None,
             "mirror": self._find_step()[1],
+            "sampleRate": self.traffic.sample_rate or 1,
             "labelCoverage": self._coverage,
             "labelWaitDays": _to_days(self._wait),
             "limitDays": _to_days(limit),
@@ -121,6 +129,7 @@ class LabelForecast:
 
     def _find_seconds(self, estimate: LabelEstimate, factor: float = 1.0) -> float:
         rate = (self.traffic.rate or RATE) * self._coverage * self._find_step()[1] / 100
+        rate *= self.traffic.sample_rate or 1
         if not estimate.labels or not rate:
             return inf
         span = GROUP_SPAN if self.gate.by or self.gate.metric is Metric.CLASS_RECALL else 1
@@ -163,6 +172,8 @@ class LabelForecast:
             yield "mirror all requests"
         if self._find_seconds(estimate, self._coverage) < limit:
             yield "label more predictions"
+        if self._find_seconds(estimate, self.traffic.sample_rate or 1) < limit:
+            yield "raise the ledger's sample rate"
         for margin in (factor * self.gate.margin for factor in _WIDER):
             wider = estimate_labels(self.gate.model_copy(update={"margin": margin}), self.figures)
             if margin <= _WIDEST_MARGIN and self._find_seconds(wider[place]) < limit:
@@ -190,8 +201,9 @@ def format_estimate(estimate: dict[str, Any]) -> str:
 def format_assumptions(forecast: dict[str, Any]) -> str:
     """Describe what a forecast is based on."""
     wait = forecast["labelWaitDays"] * _DAY
+    sample = f" a {100 * forecast['sampleRate']:g}% sample," * (forecast["sampleRate"] < 1)
     return (
-        f"{forecast['basis']} The times assume a prediction rate of {forecast['rate']:g}/s,"
+        f"{forecast['basis']} The times assume a prediction rate of {forecast['rate']:g}/s,{sample}"
         f" {forecast['mirror']}% mirroring, and labels for {100 * forecast['labelCoverage']:g}%"
         f" that count {f'after {format_seconds(wait)}' if wait else 'at once'}."
     ).lstrip()

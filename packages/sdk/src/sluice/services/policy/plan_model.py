@@ -35,6 +35,7 @@ class PlannedModel:
     figures: HoldoutFigures = field(default_factory=HoldoutFigures)
     may_have_segments: bool = True
     """False if the package is known to have no `slices` or `protected` columns."""
+    inputs: int = 0
     problem: str = ""
     """Why the package was not read."""
 
@@ -101,6 +102,7 @@ def _describe(package: "ModelPackage") -> PlannedModel:
         objective=choose_objective(interface, interface, Compatibility()),
         purpose=objective.describe(),
         figures=figures,
+        inputs=len(package.contract.input.columns),
         may_have_segments=bool(read_segments(package)),
     )
 

@@ -62,6 +62,7 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.audit_log.checkpoints import sign_regularly
 from sluice.services.audit_log.events import follow_pending
+from sluice.services.installation.local.archive import maintain_archive
 from sluice.services.installation.local.retention import enforce_retention
 from sluice.services.installation.model_registry import (
     WorkspaceRegistry,
@@ -125,6 +126,7 @@ def serve(
             _run_monitor(home, workspace, metrics_port) as metrics,
             follow_pending(home, workspace),
             enforce_retention(home),
+            maintain_archive(home),
             export_metrics(metrics, SERVICE),
             export_traces(SERVICE) as on_run,
             closing(LocalStreams(home.root, home.ledger_url)) as streams,
