@@ -18,7 +18,7 @@
 - {name: SLUICE_LEDGER_SAMPLE_RATES, value: {{ default dict .sampleRates | toJson | quote }}}
 {{- if .bucket }}
 - {name: SLUICE_LEDGER_ARCHIVE, value: "s3://{{ .bucket }}/{{ dig "path" "predictions/" . }}"}
-- {name: AWS_REGION, value: {{ default "us-east-1" .region | quote }}}
+- {name: AWS_DEFAULT_REGION, value: {{ default "us-east-1" .region | quote }}}
 {{- with .endpoint }}
 - {name: AWS_ENDPOINT_URL_S3, value: {{ tpl . $ | quote }}}
 {{- end }}

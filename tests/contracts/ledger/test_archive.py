@@ -19,6 +19,7 @@ from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_samp
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import StoreError
+from sluice_ledger.label_health import read_arrivals
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import (
     ArchiveQuery,
@@ -175,11 +176,24 @@ def test_wrong_ids_and_invalid_labels_are_still_reported(site: Site) -> None:
     ledger.declare_targets([Target(deployment="churn", revision="churn-a", classes=("0", "1"))])
     ledger.append_predictions(map(answered, IDS))
 
-    wrong = [ledger.take_labels(truth(f"x{one}") for one in IDS) for _ in range(2)]
+    wrong = ledger.take_labels(truth(f"x{one}") for one in IDS)
     invalid = ledger.take_labels(truth(one, "maybe") for one in IDS)
 
-    assert [(one.unanswered + one.known, one.unsampled) for one in wrong] == [(1000, 0)] * 2
+    assert (wrong.unanswered, wrong.unsampled) == (1000, 0)
     assert [one.index for one in invalid.refused] == list(np.flatnonzero(select_sample(IDS, 0.1)))
+
+
+@sqlite_only
+def test_early_labels_of_unsampled_users_are_not_counted_as_late(site: Site) -> None:
+    site.open(1).append_predictions([answered("expired")])
+    site.clock.turn(40 * DAY)
+    ledger = site.open()
+    assert ledger.take_labels(map(truth, IDS)).retention_days == 30
+    assert read_arrivals(ledger, site.clock()).late > 0
+
+    ledger.append_predictions([*of_users(), *of_users("churn-b")])
+
+    assert read_arrivals(ledger, site.clock()).late == 0
 
 
 def test_recorded_inputs_get_their_labels_outside_the_sample(site: Site) -> None:

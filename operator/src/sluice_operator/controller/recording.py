@@ -14,8 +14,9 @@ from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
 from sluice_ledger.retention import compute_needed_days
 
 from sluice_operator.backend.objects import parse_quantity
+from sluice_operator.controller.archive_condition import describe_archive
 from sluice_operator.controller.audit.sender import OpenLedger
-from sluice_operator.controller.label_sync import LABELS_ON_TIME, LabelSync
+from sluice_operator.controller.label_sync import LabelSync
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.rollout.conditions import Condition
 
@@ -91,7 +92,7 @@ class RecordingSync:
             if key not in self._wanted:
                 return
             (wanted, maturity), before = self._wanted[key], self._conditions.get(key, ())
-        labels = tuple(one for one in before if one.type == LABELS_ON_TIME)
+        others = tuple(one for one in before if one.type != INPUTS_RECORDED)
         try:
             conditions, has_failed = describe_recording(self._apply(key, wanted), maturity), False
         except Exception as error:  # noqa: BLE001 - the thread must keep running
@@ -99,13 +100,14 @@ class RecordingSync:
             if ledger := self._ledgers.pop(key[0], None):
                 ledger.close()
             problem = _report("LedgerUnavailable", f"cannot apply spec.recording: {error}")
-            conditions, has_failed = problem if wanted or before != labels else (), True
+            conditions, has_failed = problem if wanted or before != others else (), True
         else:
             try:
-                labels = self._labels.sync(self._ledgers[key[0]], key, maturity)
+                others = self._labels.sync(self._ledgers[key[0]], key, maturity)
+                others += describe_archive(self._ledgers[key[0]], key[1])
             except Exception:  # noqa: BLE001 - an older service still records inputs
-                _log.debug("%s: cannot check the labels", key, exc_info=True)
-        conditions += labels
+                _log.debug("%s: cannot check the labels or the archive", key, exc_info=True)
+        conditions += others
         with self._lock:
             self._conditions[key] = conditions
             if key in self._deleted and not (wanted or has_failed):

@@ -38,6 +38,8 @@ class Intake:
     def __init__(self, index: SubjectIndex, policy: ArchivePolicy | None, now: float) -> None:
         self._index, self._policy, self._now = index, policy, now
         self._selections: list[Selection] = []
+        self.early_labels = Counter[str]()
+        """By namespace, the stored labels that were unmatched until an unsampled prediction."""
 
     def select(self, batches: Sequence[RecordBatch]) -> Sequence[RecordBatch]:
         """Return the batches for the database, after those of any released labels and events."""
@@ -115,7 +117,9 @@ class Intake:
             # Otherwise, every probe is in the sample.
             if is_new and (batch.subjects or rate < outcomes.PROBE_RATE):
                 skipped = {one.request_id for one in own if id(one) not in chosen}
-                outcomes.add_probes(self._index, skipped, self._now)
+                self.early_labels[batch.namespace] += outcomes.add_probes(
+                    self._index, skipped, self._now
+                )
         sample = replace(batch, predictions=tuple(one for one in rows if id(one) in chosen))
         requests = {one.request_id for one in sample.records}
         subjects = tuple(one for one in batch.subjects if one.request_id in requests)

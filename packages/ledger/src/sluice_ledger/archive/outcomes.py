@@ -34,9 +34,11 @@ DELETE FROM held_outcome
 WHERE request_id {texts} AND (namespace IN (:namespace, '') OR :namespace = '')
 RETURNING sequence, namespace, body
 """
-_ADD_PROBES: Final = (
-    "INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}"
-)
+_ADD_PROBES: Final = """
+INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}
+WHERE NOT EXISTS (SELECT 1 FROM unsampled WHERE request_id = value AND subject IS NULL)
+RETURNING request_id
+"""
 _PROBES: Final = "SELECT request_id FROM unsampled WHERE request_id {texts} AND subject IS NULL"
 _LINK: Final = """
 INSERT INTO unsampled (request_id, subject, arrived)
@@ -67,9 +69,12 @@ class Selection:
         return replace(result, **counts, refused=refused)
 
 
-def add_probes(index: SubjectIndex, unsampled: Collection[str], now: float) -> None:
-    """Record the probes among the IDs of unsampled requests."""
-    index.run(_ADD_PROBES, _select_probes(unsampled), now=now)
+def add_probes(index: SubjectIndex, unsampled: Collection[str], now: float) -> int:
+    """Record the probes among unsampled requests. Return how many labels have preceded them."""
+    if not (probes := _select_probes(unsampled)):
+        return 0
+    new = {one for (one,) in index.run(_ADD_PROBES, probes, now=now)}
+    return len(index.load_outcomes(new)[0])
 
 
 def select_outcomes(
@@ -83,8 +88,7 @@ def select_outcomes(
     probes = _select_probes(missing)
     unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
     is_unmatched = missing == requests and unmatched == probes and len(probes) >= MIN_PROBES
-    if not is_unmatched:
-        missing -= unmatched
+    missing -= unmatched
     if not missing or (is_unmatched and batch.answered_only):
         return selection
     held = [one for one in records if one.request_id in missing]

@@ -120,8 +120,9 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
             subjects.inputs.write_labels(aggregator.rows, recorded)
             results = self._report_expiry(results, partial(self._find_elapsed_period, connection))
             outcomes = zip(batches, results, strict=True)
-            count_arrivals(subjects.execute, outcomes, aggregator.early_labels, self._clock())
-            return results
+            early = aggregator.early_labels + intake.early_labels
+            count_arrivals(subjects.execute, outcomes, early, self._clock())
+            return intake.report(results)
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""

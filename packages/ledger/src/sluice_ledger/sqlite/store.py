@@ -165,8 +165,9 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             subjects.inputs.write_labels(aggregator.rows, recorded)
             results = self._report_expiry(results, find_period)
             outcomes = zip(batches, results, strict=True)
-            count_arrivals(subjects.execute, outcomes, aggregator.early_labels, self._clock())
-            return results
+            early = aggregator.early_labels + intake.early_labels
+            count_arrivals(subjects.execute, outcomes, early, self._clock())
+            return intake.report(results)
 
     @override
     def append_inputs(self, block: InputBlock) -> int:
