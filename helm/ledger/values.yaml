@@ -108,6 +108,30 @@ tokens:
 # Secret with the keys for the digests of subjects in `subject-keys`, separated by commas, with the
 # current one first. If empty, a key is generated and kept in the database.
 subjectKeySecret: ''
+# Daily Parquet folders with every prediction, so that the database can keep a sample.
+archive:
+  # Existing bucket for the archive. Setting it enables the archive.
+  bucket: ''
+  # Path prefix in the bucket. Each ledger needs its own.
+  path: predictions/
+  # PersistentVolumeClaim for the archive, instead of a bucket. All replicas mount it.
+  existingClaim: ''
+  # Share of the predictions that the database keeps for gates and the monitor.
+  sampleRate: 1.0
+  # Other sample rates, by the name of the ModelDeployment.
+  sampleRates: {}
+  # URL of the object store. If empty, AWS S3 is used.
+  endpoint: ''
+  # Region of the object store.
+  region: us-east-1
+  # Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's.
+  credentials:
+    # Name of the Secret.
+    name: ''
+    # Key in the Secret that contains the access key ID.
+    accessKey: accesskey
+    # Key in the Secret that contains the secret access key.
+    secretKey: secretkey
 # Signed checkpoints of the audit log.
 audit:
   # Secret with the signing key in `audit-key`. Defaults to `tokens.existingSecret`. If that is

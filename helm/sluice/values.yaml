@@ -62,6 +62,14 @@ ledger:
     host: '{{ .Release.Name }}-postgresql'
     # Secret with the database user's password.
     existingSecret: '{{ .Release.Name }}-postgresql-ledger'
+  # Daily Parquet folders with every prediction, so that the database can keep a sample.
+  archive:
+    # URL of the object store. If empty, AWS S3 is used.
+    endpoint: http://{{ .Release.Name }}-object-store:8333
+    # Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's.
+    credentials:
+      # Name of the Secret.
+      name: '{{ .Release.Name }}-object-store'
 # MLflow.
 mlflow:
   # Install this chart. Only the umbrella chart reads this value.

@@ -61,13 +61,13 @@ def test_invalid_settings_change_nothing(tmp_path, words, expected):
 
 
 def test_a_plan_forecasts_the_disk_and_samples_rare_classes_at_a_higher_rate(tmp_path):
-    def plan(metric: str, rate: str, **more: float) -> dict:
+    def plan(metric: str, rate: str, **more: str) -> dict:
         gate = {"name": "quality", "metric": metric, "comparison": "Paired", **more}
         wanted = deployment(strategy={"type": "Shadow"}, gates=[gate], recording={})
         (tmp_path / "churn.yaml").write_text(yaml.safe_dump(wanted))
         return run(tmp_path, "rollout", "plan", "-f", "churn.yaml", "--rate", rate)
 
-    full, rare = plan("Accuracy", "200"), plan("Detection", "200", margin=0.02)["storage"]
+    full, rare = plan("Accuracy", "200"), plan("Detection", "200", margin="0.02")["storage"]
     assert plan("Accuracy", "0.1")["storage"]["suggestion"] is None
     run(tmp_path, "ledger", "archive", "lake", "--sample-rate", "0.01")
     sampled = plan("Accuracy", "200")

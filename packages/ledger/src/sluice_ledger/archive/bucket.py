@@ -12,8 +12,8 @@ from hashlib import md5
 from typing import Any
 
 import boto3  # type: ignore[import-untyped]
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.config import Config  # type: ignore[import-untyped]
+from botocore.exceptions import BotoCoreError, ClientError  # type: ignore[import-untyped]
 
 from sluice_ledger.archive.policy import S3
 

@@ -59,7 +59,7 @@ def parse_blocks(blocks: Iterable[Sequence[Any]]) -> pa.Table:
 
 def drop_duplicates(table: pa.Table, earlier: Iterable[pa.Table] = ()) -> pa.Table:
     """Return the first of equal rows, unless an earlier table has it."""
-    requests, seen = pc.unique(table["request_id"]), set()
+    requests, seen = pc.unique(table["request_id"]), set[tuple[Any, ...]]()
     for one in earlier:
         seen.update(_list_identities(one.filter(pc.is_in(one["request_id"], requests))))
     if not seen and len(requests) == len(table):

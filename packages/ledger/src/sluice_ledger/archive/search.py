@@ -34,7 +34,7 @@ def count_subjects(catalog: Catalog, subjects: set[str]) -> tuple[int, set[str]]
     """Return the number of rows that name any of the keyed digests, and the digests in them."""
     count, found = 0, set()
     for table in catalog.search(subjects):
-        rows = set()
+        rows = set[tuple[object, ...]]()
         for column in parquet.SUBJECTS:
             own = parquet.select_subjects(table, column, subjects)
             rows.update(parquet.list_rows(own, *parquet.IDENTITY))
