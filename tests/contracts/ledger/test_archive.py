@@ -344,6 +344,23 @@ def test_a_restored_database_or_folder_repeats_nothing_and_stays_erased(site: Si
     assert (site.select(), ledger.read_archive().archived) == ([(995,)], 995)
 
 
+def test_an_archive_without_its_location_fails_erasures_until_it_has_expired(site: Site) -> None:
+    site.open().append_predictions(of_users())
+    site.open().flush_archive()
+    (site.home / POLICY_FILE).unlink()
+    with (
+        PostgresLedger(site.url, clock=site.clock, retention=Retention())
+        if site.url
+        else SqliteLedger(site.home / "ledger.db", site.clock)
+    ) as ledger:
+        with pytest.raises(StoreError, match="no longer has the archive's location"):
+            ledger.erase("user-7")
+        site.clock.turn(32 * DAY)
+        ledger.maintain_archive(is_thorough=True)
+
+        assert not ledger.erase_subjects(["user-7"]).problem
+
+
 KILLED = """
 import os, pathlib, sys
 from sluice_ledger.archive.policy import read_policy

@@ -14,7 +14,7 @@ from sluice_ledger.postgres import partition
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
-from sluice_ledger.queries import LogStartQuery, PairingQuery, RequestQuery
+from sluice_ledger.queries import ArchiveQuery, LogStartQuery, PairingQuery, RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
 from sqlalchemy import event
@@ -387,8 +387,9 @@ def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
 
     monkeypatch.setattr(PostgresSnapshot, "select", explain)
     for query in build_queries():
-        # these look up single requests, and the last one runs once per attempt
-        if not isinstance(query, RequestQuery | PairingQuery | LogStartQuery):
+        # no gate reads the archive, the others look up single requests,
+        # and the last one runs once per attempt
+        if not isinstance(query, ArchiveQuery | RequestQuery | PairingQuery | LogStartQuery):
             ledger.query(query)
     assert len(plans) > 20
     for plan in plans:

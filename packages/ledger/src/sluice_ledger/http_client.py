@@ -29,7 +29,7 @@ from sluice_ledger import api_types
 from sluice_ledger.base import ClosableLedger
 from sluice_ledger.batch import BatchResult, Contradiction
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
-from sluice_ledger.columns import to_columns
+from sluice_ledger.columns import from_blocks, to_columns
 from sluice_ledger.errors import (
     LedgerError,
     OutdatedServiceError,
@@ -222,6 +222,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         """See `BlockLedger.append_blocks`. The service receives ordinary prediction records."""
         if not can_keep_blocks(blocks) or any(one.row_subjects for one in blocks):
             return self.append_predictions(expand_blocks(blocks))
+        if len(blocks) >= MIN_COLUMN_ROWS:  # columns are cheaper for many small requests
+            return self.append_predictions(from_blocks(blocks))
         lines = [line for block in blocks for line in _format_block(block)]
         return self._require_all_kept(
             api_types.PREDICTIONS, self._submit_lines(api_types.PREDICTIONS, lines)

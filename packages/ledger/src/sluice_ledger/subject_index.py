@@ -100,6 +100,11 @@ class SubjectIndex(ABC):
         """The keys, which are loaded only if a record has a subject."""
         return load_keys(self.execute, self._secrets, may_write=True)
 
+    @cached_property
+    def has_tombstones(self) -> bool:
+        """Whether any request may have been erased."""
+        return self._has_rows("erased")
+
     def admit(self, links: Sequence[RequestSubject], requests: Collection[str]) -> None:
         """Store the links of incoming records, or erase the records of those on the list.
 
@@ -156,7 +161,7 @@ class SubjectIndex(ABC):
     def find_erased(self, requests: Collection[str]) -> dict[str, set[int]]:
         """Return the erased rows of those requests that have any."""
         found: dict[str, set[int]] = {}
-        if requests and self._has_rows("erased"):
+        if requests and self.has_tombstones:
             named = {sha256_digest(one): one for one in requests}
             for digest, row in self.run(_ERASED, named):
                 found.setdefault(named[digest], set()).add(row)
@@ -182,6 +187,7 @@ class SubjectIndex(ABC):
         for gone, since in ((rows, self.day), (reviewed, date.max)):
             tombstones = {(sha256_digest(request), row) for request, row in gone}
             self.run(_TOMBSTONES, tombstones, day=since.isoformat())
+        self.has_tombstones = True
         self._write_waiting(_drop_waiting_pairs(answers, labelled))
         return Counter(
             requests=len(requests),

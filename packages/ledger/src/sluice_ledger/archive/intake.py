@@ -19,7 +19,6 @@ from sluice_ledger.records import Prediction
 from sluice_ledger.subject_index import SubjectIndex
 
 _FIELDS: Final = tuple(one for one in Prediction.__slots__ if one not in {"deployment", "revision"})
-_STATE: Final = "SELECT EXISTS (SELECT 1 FROM erased), EXISTS (SELECT 1 FROM held_outcome)"
 _HAS_SKIPPED: Final = """
 SELECT EXISTS (SELECT 1 FROM archive_file WHERE sampled < row_count)
     OR EXISTS (SELECT 1 FROM archive_block WHERE sampled < row_count AND body IS NOT NULL)
@@ -46,16 +45,13 @@ class Intake:
         if (policy := self._policy) is None:
             return batches
         index = self._index
-        ((has_erased, has_held),) = index.execute(_STATE, {})
-        has_erased = any([*map(self._erase_listed, batches), has_erased])
-        selections = [
-            self._select_predictions(one, policy, has_erased=has_erased) for one in batches
-        ]
+        for batch in batches:
+            self._erase_listed(batch)
+        selections = [self._select_predictions(one, policy) for one in batches]
         released, predicted = [], set[str]()
         for batch in (one.batch for one in selections):
             predicted |= (own := {one.request_id for one in batch.predictions})
-            if has_held:
-                released += outcomes.release_outcomes(index, batch.namespace, own)
+            released += outcomes.release_outcomes(index, batch.namespace, own)
         if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
             selections = [
                 outcomes.select_outcomes(index, one, predicted, self._now) for one in selections
@@ -73,15 +69,14 @@ class Intake:
         lowest = min((policy.sample_rate, *policy.sample_rates.values()))
         return lowest < 1 or bool(self._index.execute(_HAS_SKIPPED, {})[0][0])
 
-    def _erase_listed(self, batch: RecordBatch) -> bool:
-        """Erase the requests of subjects on the erasure list, and return whether there are any."""
+    def _erase_listed(self, batch: RecordBatch) -> None:
+        """Erase the requests of subjects on the erasure list."""
         index = self._index
         if not (listed := index.find_listed({one.subject for one in batch.subjects})):
-            return False
+            return
         links = [one for one in batch.subjects if one.subject in listed]
         keys = index.resolver.resolve_requests(batch.namespace, {one.request_id for one in links})
         index.erase_rows({RowKey(keys[one.request_id], one.row) for one in links})
-        return True
 
     def _drop_erased(self, batch: RecordBatch) -> Sequence[Prediction]:
         resolver, namespace = self._index.resolver, batch.namespace
@@ -98,12 +93,10 @@ class Intake:
             if {ALL_ROWS, one.row}.isdisjoint(erased.get(keys.get(one.request_id, ""), ()))
         ]
 
-    def _select_predictions(
-        self, batch: RecordBatch, policy: ArchivePolicy, *, has_erased: bool
-    ) -> Selection:
+    def _select_predictions(self, batch: RecordBatch, policy: ArchivePolicy) -> Selection:
         if not batch.predictions:
             return Selection(batch, BatchResult())
-        rows = self._drop_erased(batch) if has_erased else batch.predictions
+        rows = self._drop_erased(batch) if self._index.has_tombstones else batch.predictions
         fates, groups = Counter(erased=len(batch.predictions) - len(rows)), defaultdict(list)
         for one in rows:
             groups[one.deployment, one.revision].append(one)

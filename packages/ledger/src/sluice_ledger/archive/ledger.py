@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
 
+from sluice_ledger.archive.folder import Folder, name_day
 from sluice_ledger.archive.outcomes import HOLD_SECONDS, release_outcomes, spell_requests
 from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.archive.status import ArchiveStatus, find_scope, read_status
@@ -41,6 +42,12 @@ DELETE FROM {table} WHERE arrived < :before AND {condition} AND sequence < 10000
     SELECT MIN(sequence) FROM {table}
 ) RETURNING sequence
 """
+_ABANDON: Final = (
+    "DELETE FROM archive_key WHERE file IN (SELECT sequence FROM archive_file WHERE name < :day)",
+    "DELETE FROM archive_file WHERE name < :day",
+    "DELETE FROM archive_block WHERE arrived < :before",
+)
+"""Expires the index of an archive whose location is no longer set."""
 _NO_LOCATION: Final = (
     "the ledger has archived predictions, but no longer has the archive's location; set it again"
 )
@@ -239,9 +246,13 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
         ):
             statement, has_more = _EXPIRE.format(table=table, condition=condition), True
             while has_more:
-                with self._begin_subjects() as index:
-                    has_more = bool(index.execute(statement, {"before": before}))
+                with self._begin_write() as execute:
+                    has_more = bool(execute(statement, {"before": before}))
                 time.sleep(_LOCK_PAUSE_SECONDS * has_more)
+        if self.read_archive_policy() is None:
+            with self._begin_write() as execute:
+                for statement in _ABANDON:
+                    execute(statement, {"day": name_day(expiry), "before": expiry})
 
     def _find_expiry(self) -> float:
         period = self.read_retention()
@@ -253,7 +264,6 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
 
     def _open_catalog(self, policy: ArchivePolicy) -> "Catalog":
         from sluice_ledger.archive.catalog import Catalog
-        from sluice_ledger.archive.folder import Folder
 
         return Catalog(
             folder=Folder(policy.location),

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from http import HTTPStatus
@@ -12,6 +12,7 @@ from fastapi import Depends, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, PlainTextResponse, Response
 from starlette.exceptions import HTTPException
+from starlette.types import ASGIApp, Message, Receive, Send
 from typing_extensions import override
 
 from sluice_ledger import api_types
@@ -222,13 +223,23 @@ def _add_error_handlers(app: FastAPI) -> None:
 def _count_requests(app: FastAPI, metrics: Metrics) -> None:
     known = {route.path for route in app.routes if hasattr(route, "path")}
 
-    @app.middleware("http")
-    async def count(request: Request, call: Callable[[Request], Awaitable[Response]]) -> Response:
-        path = request.url.path if request.url.path in known else "other"
-        status = 500
-        try:
-            answer = await call(request)
-            status = answer.status_code
-        finally:
-            metrics.requests.labels(path, str(status)).inc()
-        return answer
+    # Plain ASGI is cheaper than `app.middleware`, which passes each body through another task.
+    def wrap(app: ASGIApp) -> ASGIApp:
+        async def count(scope: Any, receive: Receive, send: Send) -> None:
+            status = 500
+
+            async def note_status(message: Message) -> None:
+                nonlocal status
+                status = message.get("status", status)
+                await send(message)
+
+            try:
+                await app(scope, receive, note_status)
+            finally:
+                if scope["type"] == "http":
+                    path = scope["path"] if scope["path"] in known else "other"
+                    metrics.requests.labels(path, str(status)).inc()
+
+        return count
+
+    app.add_middleware(wrap)

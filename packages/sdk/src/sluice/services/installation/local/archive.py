@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pydantic import ValidationError
+from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.policy import POLICY_FILE, S3, ArchivePolicy
 from sluice_ledger.archive.worker import ArchiveWorker
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -132,8 +133,6 @@ def _change(
 
 
 def _prepare(location: str, ledger: SqliteLedger) -> None:
-    from sluice_ledger.archive.folder import Folder  # noqa: PLC0415 - slow to import
-
     if not location.startswith(S3):
         with suppress(OSError):  # the check reports it
             Path(location).mkdir(parents=True)
