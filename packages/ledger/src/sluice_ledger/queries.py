@@ -16,8 +16,8 @@ from typing import Annotated, Any, ClassVar, Final, Generic, TypeVar, get_args
 from pydantic import AfterValidator, Field
 from typing_extensions import override
 
+from sluice_ledger import archive_status as archive
 from sluice_ledger import logs, sums
-from sluice_ledger.archive import status as archive
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage

@@ -23,7 +23,7 @@ from typing import Any, ClassVar, Protocol, TypeVar
 from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, RowKey
 from sluice_ledger.aggregate.segment_sums import add_waiting
 from sluice_ledger.aggregate.tally import find_pairs, identify_pair
-from sluice_ledger.archive.keys import hash_keys
+from sluice_ledger.archive_keys import hash_keys
 from sluice_ledger.batch import ALL_ROWS, RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.input_index import InputIndex, Places

@@ -11,8 +11,8 @@ from pydantic_core import to_json
 
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
-from sluice_ledger.archive.keys import BUCKETS, find_files, hash_keys, pack_keys
-from sluice_ledger.archive.status import IN_SCOPE
+from sluice_ledger.archive_keys import BUCKETS, find_files, hash_keys, pack_keys
+from sluice_ledger.archive_status import IN_SCOPE
 from sluice_ledger.errors import StoreError
 from sluice_ledger.snapshot import Execute, Rows, Values
 

@@ -15,7 +15,7 @@ from typing_extensions import override
 from sluice_ledger.archive.folder import Folder, name_day
 from sluice_ledger.archive.outcomes import HOLD_SECONDS, release_outcomes, spell_requests
 from sluice_ledger.archive.policy import ArchivePolicy
-from sluice_ledger.archive.status import ArchiveStatus, find_scope, read_status
+from sluice_ledger.archive_status import ArchiveStatus, find_scope, read_status
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.erasure import ErasureList, ErasureReport, list_spellings
 from sluice_ledger.errors import RefusedError, StoreError

@@ -63,6 +63,10 @@ class Installation(ABC):
     """How often to read the findings of a monitor that a user follows."""
     retraining_example: ClassVar[str]
     """The shortest valid content of `spec.retraining`."""
+    record_bytes: ClassVar[tuple[int, int]]
+    """The size of a prediction and of a label in the database, by `tools/bench/ledger/cost.py`."""
+    sampling_advice: ClassVar[str]
+    """How to give the deployment `{name}` the sample rate `{rate}`."""
     retention_advice: ClassVar[str]
     """Follows the result of `assume_retention` in a message, if `{days}` days are needed."""
 

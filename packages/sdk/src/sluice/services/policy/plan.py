@@ -115,7 +115,7 @@ def build_plans(
         plan["storage"] = StorageForecast(
             traffic=traffic,
             retention=kept,
-            is_cluster=ledger is None,
+            installation=installation,
             recording=spec.recording,
             inputs=model.inputs,
         ).to_dict(plan["name"], plan["gates"])

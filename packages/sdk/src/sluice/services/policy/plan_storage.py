@@ -10,13 +10,13 @@ from sluice_core.api.recording import Recording
 from sluice_operator.backend.objects import parse_quantity
 
 from sluice.services.backup.streams import format_size
+from sluice.services.installation.interface import Installation
 from sluice.services.messages.durations import format_seconds
 from sluice.services.policy.plan_forecast import LabelTraffic
 
 _DAY, _YEAR_DAYS = 86_400, 365
-_SQLITE, _POSTGRES = (190, 150), (410, 500)
-"""Bytes per prediction and per label. These and the next are from `tools/bench/ledger/cost.py`."""
-_ARCHIVED, _INDEXED, _HELD = 30, 7, 320
+_ARCHIVED, _INDEXED, _HELD = 28, 6, 330
+"""Bytes per prediction and per held label, by `tools/bench/ledger/cost.py`."""
 _HELD_DAYS: Final = 7 / 24
 _INPUT_ROW, _INPUT_CELL, _USUAL_INPUTS = 180, 7, 20
 _LARGE: Final = 10 << 30
@@ -24,7 +24,7 @@ _LARGE: Final = 10 << 30
 _RATES: Final = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5)
 _MIN_DAILY_LABELS: Final = 100_000
 """A canary at 1% then gets 1,000 labels a day, and the monitor as many of a class of 1%."""
-_RESERVE: Final = 2
+_RESERVE, _MAX_RATE = 2, 1e12
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,7 @@ class StorageForecast:
 
     traffic: LabelTraffic
     retention: timedelta | None
-    is_cluster: bool
+    installation: Installation
     recording: Recording | None
     inputs: int
     """The model's number of inputs, or 0 if that is unknown."""
@@ -44,11 +44,8 @@ class StorageForecast:
             return None
         rate, suggestion = self._suggest_rate(gates), None
         if rate != (self.traffic.sample_rate or 1):
-            local = (
-                f"run `sluice ledger archive LOCATION --sample-rate {rate:g} --deployment {name}`"
-            )
-            chart = f"set ledger.archive.bucket, and ledger.archive.sampleRates.{name} to {rate:g}"
-            suggestion = self._measure(rate) | {"how": chart if self.is_cluster else local}
+            how = self.installation.sampling_advice.format(name=name, rate=rate)
+            suggestion = self._measure(rate) | {"how": how}
         return self._measure(self.traffic.sample_rate) | {
             "days": self._days,
             "levelsOff": self.retention is not None,
@@ -62,10 +59,10 @@ class StorageForecast:
 
     @property
     def _daily(self) -> float:
-        return (self.traffic.rate or 0) * _DAY
+        return min(self.traffic.rate or 0, _MAX_RATE) * _DAY
 
     def _measure(self, rate: float | None) -> dict[str, Any]:
-        prediction, label = _POSTGRES if self.is_cluster else _SQLITE
+        prediction, label = self.installation.record_bytes
         rows, coverage = self._daily * self._days, self.traffic.coverage
         stored = rows * (prediction + coverage * label)
         if rate:
@@ -74,8 +71,8 @@ class StorageForecast:
         archived = rows * _ARCHIVED if rate else 0
         return {
             "sampleRate": rate or 1,
-            "databaseBytes": round(stored, 0),
-            "archiveBytes": round(archived, 0),
+            "databaseBytes": round(stored),
+            "archiveBytes": round(archived),
         }
 
     def _suggest_rate(self, gates: Sequence[dict[str, Any]]) -> float:

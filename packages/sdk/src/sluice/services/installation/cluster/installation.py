@@ -49,6 +49,8 @@ class ClusterInstallation(Installation):
 
     refresh_seconds, poll_seconds, monitor_seconds = 2.0, 2.0, 10.0
     retraining_example = "cronJob: NAME"
+    record_bytes = (410, 500)
+    sampling_advice = "set ledger.archive.bucket, and ledger.archive.sampleRates.{name} to {rate}"
     retention_advice = (
         " by default. Declare labels.maturity on the gate, or set the chart value"
         " ledger.settings.retentionDays to at least {days}."

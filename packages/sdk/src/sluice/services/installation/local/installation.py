@@ -50,6 +50,10 @@ class LocalInstallation(Installation):
 
     refresh_seconds, poll_seconds, monitor_seconds = 0.5, 0.1, 1.0
     retraining_example = "project: sluice.yaml"
+    record_bytes = (190, 150)
+    sampling_advice = (
+        "run `sluice ledger archive LOCATION --sample-rate {rate} --deployment {name}`"
+    )
     retention_advice = ". Raise its retention period to at least {days} days."
 
     @override
