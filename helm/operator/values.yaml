@@ -156,6 +156,8 @@ secretUrls:
   mlflowKey: ''
   # Key of the tracking URL in the Secret. If empty, `settings.mlflowTrackingUrl` is used.
   mlflowTrackingKey: ''
+  # Key of a bearer token for MLflow in the Secret. A renewed token needs no restart.
+  mlflowTokenKey: ''
   # Key of the ledger URL in the Secret. If empty, `settings.ledger` is used.
   ledgerKey: ''
 # Webhooks about rollouts.

@@ -307,6 +307,11 @@ packages:
     accessKey: accesskey
     # Key in the Secret that contains the secret access key.
     secretKey: secretkey
+  # MLflow server that proxies its artifacts. Only the Kubernetes backend can download them.
+  mlflowUrl: ''
+  # Secret with `MLFLOW_TRACKING_TOKEN`, or `MLFLOW_TRACKING_USERNAME` and
+  # `MLFLOW_TRACKING_PASSWORD`, for that server. A model's code cannot read it.
+  mlflowSecret: ''
 # Annotations of the model servers' ServiceAccount, for example to bind it to a cloud IAM role. If
 # set, they run as `RELEASE-model-server` instead of Seldon's `seldon-server`.
 serviceAccountAnnotations: {}

@@ -41,3 +41,16 @@ def test_only_the_download_gets_the_keys_of_the_object_store():
 def test_the_backend_is_refused_without_a_configured_gateway(value):
     with pytest.raises(HelmError, match="the Kubernetes backend needs a gateway"):
         rendered(profile("kind", WITHOUT_SELDON, f"{value}=false"))
+
+
+def test_only_the_operator_and_the_download_get_the_token_for_mlflow():
+    values = (
+        *('seldon.packages.mlflowUrl="http://mlflow:5000"', 'seldon.packages.mlflowSecret="entry"'),
+        *('operator.secretUrls.existingSecret="entry"', 'operator.secretUrls.mlflowTokenKey="key"'),
+    )
+    found = dict(pods(rendered(profile("kind", WITHOUT_SELDON, *values))))
+    server, operator = found["PodTemplate sluice-model-server"], found["Deployment sluice-operator"]
+    assert [one["name"] for one in containers(server) if "'entry'" in str(one)] == ["download"]
+    file = {"name": "SLUICE_MLFLOW_TOKEN_FILE", "value": "/etc/sluice/urls/key"}
+    assert file in operator["containers"][0]["env"]
+    assert "'entry'" in str(operator["volumes"])

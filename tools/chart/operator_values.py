@@ -41,6 +41,7 @@ OperatorSettings: Any = settings_part(
         "ledger_token_file",
         "ledger_token_secret",
         "ledger_token_key",
+        "mlflow_token_file",
         "prometheus_token_file",
         "prometheus_password_file",
         "prometheus_ca_file",
@@ -130,6 +131,8 @@ class SecretUrls(Part):
     """Key of the MLflow URL in the Secret. If empty, `settings.mlflowUrl` is used."""
     mlflow_tracking_key: str = ""
     """Key of the tracking URL in the Secret. If empty, `settings.mlflowTrackingUrl` is used."""
+    mlflow_token_key: str = ""
+    """Key of a bearer token for MLflow in the Secret. A renewed token needs no restart."""
     ledger_key: str = ""
     """Key of the ledger URL in the Secret. If empty, `settings.ledger` is used."""
 

@@ -178,6 +178,11 @@ class Packages(Part):
     """Region of the object store."""
     credentials: SecretKeys = SecretKeys()
     """Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's."""
+    mlflow_url: Url = ""
+    """MLflow server that proxies its artifacts. Only the Kubernetes backend can download them."""
+    mlflow_secret: Filled = ""
+    """Secret with `MLFLOW_TRACKING_TOKEN`, or `MLFLOW_TRACKING_USERNAME` and
+    `MLFLOW_TRACKING_PASSWORD`, for that server. A model's code cannot read it."""
 
 
 class FeatureStore(Part):

@@ -85,7 +85,7 @@
 {{- /* operator.secretUrls: maps each setting whose URL is in the Secret to its key. */ -}}
 {{- define "operator.secretUrls" -}}
 {{- with .Values.secretUrls }}{{- if .existingSecret }}
-{{- range $name, $key := dict "prometheusUrl" .prometheusKey "mlflowUrl" .mlflowKey "mlflowTrackingUrl" .mlflowTrackingKey "ledger" .ledgerKey }}
+{{- range $name, $key := dict "prometheusUrl" .prometheusKey "mlflowUrl" .mlflowKey "mlflowTrackingUrl" .mlflowTrackingKey "mlflowToken" .mlflowTokenKey "ledger" .ledgerKey }}
 {{- if $key }}
 {{ $name }}: {{ $key | quote }}
 {{- end }}

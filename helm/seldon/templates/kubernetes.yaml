@@ -62,6 +62,15 @@ template:
           {{- if .endpoint }}
           - {name: AWS_ENDPOINT_URL, value: {{ tpl .endpoint $ | quote }}}
           {{- end }}
+          {{- if and .mlflowUrl (eq $kind "server") }}
+          - {name: MLFLOW_TRACKING_URI, value: {{ tpl .mlflowUrl $ | quote }}}
+          {{- with $secret := tpl .mlflowSecret $ }}
+          {{- range list "TOKEN" "USERNAME" "PASSWORD" }}
+          - name: MLFLOW_TRACKING_{{ . }}
+            valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: MLFLOW_TRACKING_{{ . }}, optional: true}}
+          {{- end }}
+          {{- end }}
+          {{- end }}
           {{- if .credentials.name }}
           - name: AWS_ACCESS_KEY_ID
             valueFrom: {secretKeyRef: {name: {{ tpl .credentials.name $ }}, key: {{ .credentials.accessKey }}}}

@@ -6,7 +6,7 @@ the revision is first deployed, and stored in its object.
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from urllib.parse import urlsplit
+from pathlib import Path
 
 import httpx
 from sluice_core.types import REGISTRY_PREFIX, DesiredTraffic, Revision
@@ -17,7 +17,7 @@ from sluice_operator.registry.interface import RegistryError, RegistryRefusedErr
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version, to_seldon_uri
 
-PROXIED_SCHEME = "mlflow-artifacts"
+PROXIED_SCHEME = "mlflow-artifacts:"
 _MEANWHILE = " (Sluice keeps retrying, and traffic is unchanged)"
 
 
@@ -46,6 +46,22 @@ def resolve_uris(
     return uris, trouble
 
 
+def resolve_for_seldon(resolve: Resolve, revision: Revision) -> str:
+    """Return the URI of a package.
+
+    Raises:
+        ModelUnknownError: Only MLflow can reach the package.
+    """
+    if (uri := resolve(revision)).startswith(PROXIED_SCHEME):
+        raise ModelUnknownError(
+            f"model.uri {revision.uri}: Seldon cannot fetch {uri}, because MLflow proxies the"
+            " artifacts; set backend.type: Kubernetes, or start the tracking server with"
+            " --no-serve-artifacts and an artifact root such as s3://bucket/path",
+            code="ProxiedArtifacts",
+        )
+    return uri
+
+
 class ModelUriResolver:
     """A thread-safe resolver of model URIs."""
 
@@ -54,9 +70,12 @@ class ModelUriResolver:
         mlflow_url: str = "",
         transport: httpx.BaseTransport | None = None,
         tracking_url: str = "",
+        token_file: Path | None = None,
     ) -> None:
         """Without an MLflow URL, registry models are rejected."""
-        self.registry = MlflowRegistry(mlflow_url, transport, tracking_url) if mlflow_url else None
+        self.registry = (
+            MlflowRegistry(mlflow_url, transport, tracking_url, token_file) if mlflow_url else None
+        )
 
     def resolve(self, revision: Revision, source: str = "") -> str:
         """Return a URI to download from. A known `source` skips the lookup.
@@ -73,15 +92,7 @@ class ModelUriResolver:
             )
         if not revision.uri.startswith(REGISTRY_PREFIX):
             return to_seldon_uri(revision.uri)
-        uri = source or self._ask_registry(revision.uri)
-        if urlsplit(uri).scheme == PROXIED_SCHEME:
-            raise ModelUnknownError(
-                f"model.uri {revision.uri}: servers cannot fetch {uri}, because MLflow proxies the"
-                " artifacts; start the tracking server with --no-serve-artifacts and an artifact"
-                " root that they can reach, for example s3://bucket/path",
-                code="ProxiedArtifacts",
-            )
-        return to_seldon_uri(uri)
+        return to_seldon_uri(source or self._ask_registry(revision.uri))
 
     def close(self) -> None:
         """Close the registry connection."""

@@ -330,7 +330,8 @@ class ClientFactory:
 
     def _open_registry(self, url: str, tracking: str) -> tuple[ModelUriResolver, RegistrySync]:
         if (url, tracking) not in self._registries:
-            resolver = ModelUriResolver(url, tracking_url=tracking)
+            token_file = self._settings.mlflow_token_file
+            resolver = ModelUriResolver(url, tracking_url=tracking, token_file=token_file)
             read_only = self._settings.mlflow_access == "ReadOnly"
             sync = RegistrySync(resolver.registry, read_only=read_only)
             self._registries[url, tracking] = resolver, sync

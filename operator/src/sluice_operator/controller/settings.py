@@ -76,6 +76,8 @@ class Settings(PrometheusSettings):
     """MLflow server that resolves `models:/…` URIs. Without it, such models are rejected."""
     mlflow_tracking_url: Url = ""
     """MLflow server with the runs and logged models, if it is separate from the registry."""
+    mlflow_token_file: Path | None = None
+    """File with a bearer token for MLflow. Without it, `MLFLOW_TRACKING_TOKEN` is used."""
     mlflow_poll_seconds: Annotated[float, Field(ge=0.2, le=3600)] = 15.0
     """Interval between lookups of the aliases that deployments follow."""
     mlflow_access: Literal["ReadWrite", "ReadOnly"] = "ReadWrite"

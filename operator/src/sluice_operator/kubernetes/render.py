@@ -26,6 +26,7 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.backend.autoscaler import render_behavior, render_metric
+from sluice_operator.backend.model_uri import PROXIED_SCHEME
 from sluice_operator.backend.objects import (
     REVISION_ANNOTATION,
     SERVER_LABEL,
@@ -84,7 +85,8 @@ def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, templat
     if target.backend.server:
         return "backend.server: the Kubernetes backend has no Servers; remove this field"
     server = revision.server
-    if (server is None or server.sample) and not uri.startswith("s3://"):
+    schemes = ("s3://",) if server else ("s3://", PROXIED_SCHEME)
+    if (server is None or server.sample) and not uri.startswith(schemes):
         field, what = ("sample", "sample") if server else ("uri", "package")
         return (
             f"model.{field}: the Kubernetes backend cannot download {uri}; store the {what} in an"

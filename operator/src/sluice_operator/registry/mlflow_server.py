@@ -4,6 +4,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -43,10 +44,15 @@ class MlflowRegistry:
     """A `ModelRegistry` on an MLflow server."""
 
     def __init__(
-        self, url: str, transport: httpx.BaseTransport | None = None, tracking_url: str = ""
+        self,
+        url: str,
+        transport: httpx.BaseTransport | None = None,
+        tracking_url: str = "",
+        token_file: Path | None = None,
     ) -> None:
         """Create a client. `tracking_url` is the server with the runs, if that is another one."""
         self._url = url.rstrip("/")
+        self._token_file = token_file
         proxy = find_proxy(self._url, os.environ) if transport is None else None
         self._shown = f"MLflow at {hide_passwords(self._url)}{format_proxy(proxy)}"
         self._client = httpx.Client(
@@ -58,7 +64,7 @@ class MlflowRegistry:
             follow_redirects=False,
         )
         self._tracking: MlflowRegistry = (
-            MlflowRegistry(tracking_url, transport) if tracking_url else self
+            MlflowRegistry(tracking_url, transport, "", token_file) if tracking_url else self
         )
 
     def get_alias(self, name: str, alias: str) -> ModelVersion:
@@ -148,11 +154,24 @@ class MlflowRegistry:
         if self._tracking is not self:
             self._tracking.close()
 
+    def _authorize(self) -> dict[bytes, bytes]:
+        """Return the header for a token. The file is read each time, because tokens are renewed."""
+        token = os.environ.get("MLFLOW_TRACKING_TOKEN", "").encode()
+        try:
+            token = b"".join((self._token_file.read_bytes() if self._token_file else token).split())
+        except OSError as error:
+            raise LoginRefusedError(f"cannot read the token for {self._shown}: {error}") from error
+        return {b"authorization": b"Bearer " + token} if token else {}
+
     def _send(self, method: str, path: str, **fields: Any) -> Any:
         query, body = (fields, None) if method == "GET" else (None, fields)
         try:
             answer = self._client.request(
-                method, f"{self._url}{API}/{path}", params=query, json=body
+                method,
+                f"{self._url}{API}/{path}",
+                params=query,
+                json=body,
+                headers=self._authorize(),
             )
         except httpx.HTTPError as cause:
             raise RegistryError(

@@ -24,7 +24,7 @@ from sluice_kube.resources import (
 
 from sluice_operator.backend.autoscaler import find_limit, read_deployment
 from sluice_operator.backend.errors import RouterError
-from sluice_operator.backend.model_uri import Resolve, resolve_uris
+from sluice_operator.backend.model_uri import Resolve, resolve_for_seldon, resolve_uris
 from sluice_operator.backend.object_writer import (
     ObjectWriter,
     find_present,
@@ -132,7 +132,8 @@ class SeldonEngine:
         if routing.stable is None:
             raise_worst(self._remove_all(removals_on_delete(name, objects, seen)))
             return
-        uris, trouble = resolve_uris(routing, seen.uris, self._ports.resolve)
+        resolve = partial(resolve_for_seldon, self._ports.resolve)
+        uris, trouble = resolve_uris(routing, seen.uris, resolve)
         seen = replace(seen, uris=uris)
         wanted = self._version.render(self._target, routing, seen, objects)
         trouble += self._write_all(wanted, objects)

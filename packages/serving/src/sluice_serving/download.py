@@ -26,6 +26,7 @@ from sluice_base.masking import hide_passwords
 from sluice_package.digest import MANIFEST
 
 from sluice_serving.asgi.settings import ModelParameters, read_settings
+from sluice_serving.mlflow_artifacts import SCHEME, copy_artifacts
 from sluice_serving.settings import TUNING
 
 PACKAGE, MODEL_SETTINGS, COMPLETE = "package", "model-settings.json", ".complete"
@@ -80,14 +81,18 @@ def download_package(
     options: Mapping[str, str],
     fields: str = "model.uri, and model.secretName or",
 ) -> None:
-    """Replace a folder with the objects below an `s3://` URI.
+    """Replace a folder with the objects below an `s3://` or `mlflow-artifacts:` URI.
 
     Raises:
         DownloadError: The store refused or did not respond, or there is no package.
     """
     shutil.rmtree(folder, ignore_errors=True)  # from an interrupted try
     try:
-        _copy(_connect(options), uri, folder)
+        if uri.startswith(SCHEME):
+            fields = "`mlflowUrl` and `mlflowSecret` under"
+            copy_artifacts(uri, folder)
+        else:
+            _copy(_connect(options), uri, folder)
     except (Boto3Error, BotoCoreError, ClientError, OSError, ValueError) as error:
         raise DownloadError(
             f"cannot download {uri}: {hide_passwords(str(error))}",

@@ -168,6 +168,12 @@ def test_an_unsupported_revision_is_refused_before_it_has_objects(world, candida
     assert TWO.name not in world.list_revisions()
 
 
+def test_a_package_behind_mlflow_is_left_to_the_download(world):
+    proxied = replace(TWO, uri="mlflow-artifacts:/0/models/m-1/artifacts")
+    world.engine().route("churn", replace(CANARY, candidate=proxied))
+    assert f"--uri={proxied.uri}" in str(world.read_pod(proxied))
+
+
 def test_the_memory_and_secret_of_a_candidate_do_not_reach_stable(world):
     before = world.read_pod(ONE)
     world.place = replace(world.place, memory="0.75Gi", secret_name="keys", secret_for=TWO.uri)

@@ -5,7 +5,12 @@ import pytest
 from sluice_core.types import Revision
 from sluice_kube.errors import SluiceError
 from sluice_operator.backend.errors import ModelUnknownError, StorageUnknownError
-from sluice_operator.backend.model_uri import ModelUriResolver, parse_registry_uri, to_seldon_uri
+from sluice_operator.backend.model_uri import (
+    ModelUriResolver,
+    parse_registry_uri,
+    resolve_for_seldon,
+    to_seldon_uri,
+)
 from support.messages import assert_message, raises
 from support.models.mlflow_app import mlflow_in_process
 from support.seldon.world import revision
@@ -62,7 +67,7 @@ def test_a_model_is_found(registry, uri, found):
 )
 def test_an_unresolvable_model_is_reported_with_the_reason(registry, uri, code, names):
     with raises(ModelUnknownError, code, *names):
-        registry.resolve(named(uri))
+        resolve_for_seldon(registry.resolve, named(uri))
 
 
 def test_without_a_registry_the_setting_is_named():
