@@ -215,6 +215,7 @@ RELAYED = server(
             "rows": "rows",
         },
         "response": {"score": "p", "classes": ["a", "b"], "positive": "a", "threshold": "0.2"},
+        "identity": {"header": "x-model", "field": "model", "probes": ["{}"]},
         "objective": {"goal": "detect", "errorCap": "9"},
     }
 )

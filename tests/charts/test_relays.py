@@ -184,6 +184,12 @@ def test_the_status_has_the_cause_of_a_waiting_relay(world):
     assert world.observe().problems == {}
 
 
+def test_the_identity_of_a_relay_is_observed(world):
+    world.causes = {"sluice_relay_identity": "7#"}
+    world.run(canary(URL))
+    assert world.observe().identities[TWO.name] == "7#"
+
+
 class Counting(BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.bodies.append(self.rfile.read(int(self.headers["content-length"])))

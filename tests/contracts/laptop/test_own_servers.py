@@ -71,6 +71,7 @@ class Shop:
             "example": '{"n": 0}',
             "timeoutSeconds": 2 if version == "hanging" else 15,
         }
+        model["identity"] = {"field": "by"}
         model["response"] = {"prediction": "odd", "classes": ["0", "1"]}
         spec = {
             "model": model,
@@ -176,3 +177,19 @@ def test_fault_of_stable_is_reported_until_its_server_returns(shop):
     assert set(shop.ask().values()) == {"first"}
     shop.laptop.until(lambda seen: stable in seen["ready"])
     assert shop.laptop.processes()[stable] == relay
+
+
+def test_a_replaced_model_is_reported_and_undo_does_not_return_to_it(shop):
+    shop.servers["first"].version = "worse"
+    shop.ask()
+    eventually(lambda: "ModelReplaced" in str(shop.laptop.view()["conditions"]), within=60)
+    shop.deploy("green", rollback={"bake": "0s"})
+    shop.laptop.sluice("rollout", "promote", NAME, "--full")
+    shop.laptop.until_phase("Healthy")
+    shop.laptop.sluice("down")
+    shop.laptop.sluice(*shop.laptop.up_words())
+    eventually(lambda: shop.http.post(f"{shop.url}/predict", json={"n": 1}).is_success, within=60)
+    shop.laptop.sluice("rollout", "undo", NAME)
+    attempt, versions = shop.finish()
+    assert (attempt["code"], versions) == ("ModelReplaced", {"green"})
+    assert "worse instead of first" in " ".join(shop.laptop.sluice("rollout", "get", NAME).split())

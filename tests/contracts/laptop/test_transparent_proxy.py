@@ -102,6 +102,7 @@ class Shadow:
         options = "--allow-mirroring", "--candidate", self.candidate.url
         document = draft(laptop, "chat", self.stable.url, *options)
         spec = document["spec"]
+        del spec["model"]["identity"]  # a probe would use up a script
         spec["model"]["request"]["timeoutSeconds"] = TIMEOUT
         spec["strategy"]["steps"][1:] = [{"pause": {}}, {"setWeight": 100}]
         spec["gates"] = [

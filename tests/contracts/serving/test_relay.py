@@ -7,7 +7,7 @@ import ssl
 import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import partial
 
 import httpx
@@ -344,6 +344,33 @@ def test_secret_supplies_the_ca_and_a_token_that_is_rotated_but_never_shown(tmp_
         finally:
             relay.stop()
     assert "-token" not in relay.log
+
+
+def test_identity_follows_the_version_and_the_probes_of_a_restarted_server(tmp_path):
+    def serve(version, score, port=0):
+        body = json.dumps({"p": score, "model": version}).encode()
+        started = ScriptedServer(port)
+        started.script = respond(body, 200, "Connection: close")
+        return started
+
+    with ExitStack() as stack:
+        with serve(1, 0.75) as first:
+            model = {"url": first.url, "response": {"score": "p", "classes": ["0", "1"]}}
+            model["identity"] = {"field": "model", "probes": ["{}"]}
+            relay = stack.enter_context(
+                running(build_relay(tmp_path, first.url, parameters={"server": model}))
+            )
+            version, digest = relay.read("identity").split("#")
+            assert (version, len(digest), len(first.received)) == ("1", 12, 2)
+            first.script = respond(b'{"p": 0.5, "model": 2}', 200, "Connection: close")
+            relay.predict()
+            eventually(
+                lambda: relay.metric("sluice_relay_identity", cause=f"2#{digest}") > 0, within=20
+            )
+        eventually(lambda: relay.read("waiting"), within=20)
+        with serve(2, 0.8, first.server_port):
+            eventually(lambda: not relay.read("waiting"), within=20)
+        assert relay.read("identity") not in {"2#", f"2#{digest}"}
 
 
 def write_sample(folder):

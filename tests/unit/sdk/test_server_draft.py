@@ -341,6 +341,33 @@ def test_each_request_of_a_file_is_sent_once_and_a_constant_reading_is_reported(
     assert json.loads(model.request.example)["age"] == 30
 
 
+@pytest.mark.parametrize(
+    ("header", "more", "identity"),
+    [
+        ("X-Model-Version: 7", {"model_version": 7}, {"header": "x-model-version"}),
+        ("X-Api-Version: 7", {"meta": {"modelVersion": 7}}, {"field": "meta.modelVersion"}),
+        ("X-Api-Version: 7", {"version": 7, "model_version": None}, None),
+    ],
+)
+def test_a_version_is_the_identity_and_probes_need_permission(draft, header, more, identity):
+    with ScriptedServer() as server:
+        server.script = respond(json.dumps({"prediction": 1} | more).encode(), 200, header)
+        model = draft(
+            url=server.url,
+            response=None,
+            allow_mirroring=False,
+            policy={"label_maturity": "1d"},
+            **AMOUNT,
+        ).model
+    assert (model.identity and model.identity.model_dump(exclude_defaults=True)) == identity
+
+
+def test_a_version_that_depends_on_the_request_is_no_identity(draft):
+    saved = '{"label": 0, "model_version": 1} {"label": 1, "model_version": 2}'
+    identity = draft(response=saved, **TWO | BINARY).model.identity
+    assert (identity.field, len(identity.probes)) == (None, 2)
+
+
 def trickle():
     yield b"HTTP/1.1 200 OK\r\nx: "
     for _ in range(200):

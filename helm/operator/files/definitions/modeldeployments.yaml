@@ -318,6 +318,28 @@ spec:
                         && double(self.threshold) > 0.0 && double(self.threshold) < 1.0)'
                       message: threshold selects one of two classes by score; use a value between 0 and
                         1, and remove prediction
+                  identity:
+                    description: Detects that another model has replaced this version behind `url`.
+                    type: object
+                    properties:
+                      header:
+                        description: Response header with the model's version.
+                        type: string
+                        maxLength: 128
+                        pattern: ^[A-Za-z0-9_.-]+$
+                      field:
+                        description: Without `header`, the JMESPath expression for that version in a response.
+                        type: string
+                        maxLength: 512
+                        minLength: 1
+                      probes:
+                        description: JSON requests that are sent every minute, and must keep their predictions.
+                        type: array
+                        default: []
+                        items:
+                          type: string
+                          maxLength: 2048
+                        maxItems: 4
                   objective:
                     description: 'What the server''s model is for. Default: as in `sample`, or else `classify`
                       or `amount`.'
@@ -432,8 +454,8 @@ spec:
                 x-kubernetes-validations:
                 - rule: 'has(self.uri) ? !(self.uri.startsWith(''server://'') || has(self.version) ||
                     has(self.url) || has(self.image) || has(self.port) || has(self.command) || has(self.args)
-                    || has(self.env) || has(self.request) || has(self.response) || has(self.objective)
-                    || has(self.sample) || has(self.baseline)) : has(self.version)'
+                    || has(self.env) || has(self.request) || has(self.response) || has(self.identity)
+                    || has(self.objective) || has(self.sample) || has(self.baseline)) : has(self.version)'
                   message: set either uri for a package, or version and the settings of your own server
                 - rule: has(self.image) == has(self.port) && !(has(self.url) && has(self.image))
                   message: set either url, or image and port
@@ -2800,6 +2822,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -2996,6 +3039,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -3188,6 +3252,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -3379,6 +3464,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -3570,6 +3676,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -3761,6 +3888,27 @@ spec:
                             type: string
                             maxLength: 12
                             pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      identity:
+                        description: See spec.
+                        type: object
+                        properties:
+                          header:
+                            description: See spec.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[A-Za-z0-9_.-]+$
+                          field:
+                            description: See spec.
+                            type: string
+                            maxLength: 512
+                            minLength: 1
+                          probes:
+                            description: See spec.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 2048
+                            maxItems: 4
                       objective:
                         description: See spec.
                         type: object
@@ -3785,6 +3933,13 @@ spec:
                         type: string
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+              identities:
+                description: The first `model.identity` of each revision, as `REVISION=VERSION#DIGEST`.
+                type: array
+                items:
+                  type: string
+                  maxLength: 4096
+                maxItems: 8
               attempt:
                 description: Number of the current attempt. Its RolloutRun records every decision.
                 type: integer
@@ -4834,6 +4989,27 @@ spec:
                                   type: string
                                   maxLength: 12
                                   pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                            identity:
+                              description: See spec.
+                              type: object
+                              properties:
+                                header:
+                                  description: See spec.
+                                  type: string
+                                  maxLength: 128
+                                  pattern: ^[A-Za-z0-9_.-]+$
+                                field:
+                                  description: See spec.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                probes:
+                                  description: See spec.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 2048
+                                  maxItems: 4
                             objective:
                               description: See spec.
                               type: object
@@ -5085,6 +5261,27 @@ spec:
                                   type: string
                                   maxLength: 12
                                   pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                            identity:
+                              description: See spec.
+                              type: object
+                              properties:
+                                header:
+                                  description: See spec.
+                                  type: string
+                                  maxLength: 128
+                                  pattern: ^[A-Za-z0-9_.-]+$
+                                field:
+                                  description: See spec.
+                                  type: string
+                                  maxLength: 512
+                                  minLength: 1
+                                probes:
+                                  description: See spec.
+                                  type: array
+                                  items:
+                                    type: string
+                                    maxLength: 2048
+                                  maxItems: 4
                             objective:
                               description: See spec.
                               type: object
@@ -5636,6 +5833,27 @@ spec:
                                     type: string
                                     maxLength: 12
                                     pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                              identity:
+                                description: See spec.
+                                type: object
+                                properties:
+                                  header:
+                                    description: See spec.
+                                    type: string
+                                    maxLength: 128
+                                    pattern: ^[A-Za-z0-9_.-]+$
+                                  field:
+                                    description: See spec.
+                                    type: string
+                                    maxLength: 512
+                                    minLength: 1
+                                  probes:
+                                    description: See spec.
+                                    type: array
+                                    items:
+                                      type: string
+                                      maxLength: 2048
+                                    maxItems: 4
                               objective:
                                 description: See spec.
                                 type: object

@@ -225,6 +225,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         standby=_parse_revision(plain.get("standby")),
         undo_target=_parse_revision(plain.get("undoTarget")),
         earlier_undo_target=_parse_revision(plain.get("earlierUndoTarget")),
+        identities=tuple(plain.get("identities", ())),
         holds=tuple(map(Hold.model_validate, plain.get("holds", ()))),
         waivers=tuple(map(Waiver.model_validate, plain.get("waivers", ()))),
         progress=Progress.model_validate(progress) if progress else None,

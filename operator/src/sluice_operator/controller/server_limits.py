@@ -1,14 +1,20 @@
 """Reports what Sluice cannot check about a model that runs in a server of its own. No I/O."""
 
 from collections.abc import Iterator
+from functools import partial
 
 from sluice_core.api.server import Server
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.message import get_code
+from sluice_core.phase import Phase
+from sluice_core.types import ServingStatus
 
 from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.identity import describe_change
 from sluice_operator.rollout.status import Status
 
 CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
+MODEL_UNCHANGED = "ModelUnchanged"
 
 
 def describe_limits(server: Server | None) -> tuple[Condition, ...]:
@@ -34,9 +40,37 @@ def describe_exposure(spec: Spec, status: Status) -> tuple[Condition, ...]:
     return (Condition(type=SERVER_OPEN, status=True, reason="SharedSecret", message=message),)
 
 
+def describe_identity(status: Status, serving: ServingStatus) -> tuple[Condition, ...]:
+    """Return whether the loaded revisions that have `model.identity` still have their models."""
+    loaded = [
+        one
+        for one in status.routing.revisions
+        if one.server and one.server.url and one.server.identity and one.name in serving.ready
+    ]
+    if not loaded:
+        return ()
+    build = partial(Condition, type=MODEL_UNCHANGED)
+    if changes := "; ".join(
+        filter(None, (describe_change(status, serving, one) for one in loaded))
+    ):
+        advice = "Restore the earlier model, or apply the new one under its own version"
+        return (build(status=False, reason="ModelReplaced", message=f"{changes}. {advice}"),)
+    last = status.history[-1] if status.history and status.phase is Phase.HEALTHY else None
+    if last and last.revision == status.undo_target and get_code(last.cause) == "ModelReplaced":
+        message = f"The undo was refused, because {last.cause}"
+        return (build(status=False, reason="ModelReplaced", message=message),)
+    if unknown := [
+        one.name for one in loaded if not serving.identities.get(one.name, "").strip("#")
+    ]:
+        message = f"No version or repeatable answer to the probes is known of {', '.join(unknown)}"
+        return (build(status=None, reason="NoIdentity", message=message),)
+    return (build(status=True, reason="SameIdentity", message="No URL shows another model"),)
+
+
 def _list_unchecked(server: Server) -> Iterator[str]:
-    if not server.image:
-        yield "whether the model changes without a new model.version"
+    if not (server.image or (server.url and server.identity)):
+        remedy = " (set model.identity)" if server.url else ""
+        yield f"whether the model changes without a new model.version{remedy}"
     if not server.is_relayed:
         yield "failures that are not logged, latency, inputs and segments"
         return

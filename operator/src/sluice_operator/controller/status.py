@@ -29,6 +29,7 @@ from sluice_operator.controller.clearance_status import format_waiting_change
 from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.recording import count_recorded_labels
+from sluice_operator.controller.server_limits import describe_identity
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.controller.stored_messages import store_params
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
@@ -76,6 +77,7 @@ class StatusView:
     def conditions(self) -> tuple[Condition, ...]:
         """Conditions of the ModelDeployment."""
         conditions = build_conditions(self.spec, self.status, self.seen.serving, self.seen.now)
+        conditions += describe_identity(self.status, self.seen.serving)
         # Otherwise, GitOps tools would report an outcome.
         if is_between_attempts(self.spec, self.status) or self._held_fields:
             conditions = tuple(
@@ -153,6 +155,7 @@ class StatusView:
             "standby": _named_revision(status.standby, registry),
             "undoTarget": _named_revision(status.undo_target, registry),
             "earlierUndoTarget": _named_revision(status.earlier_undo_target, registry),
+            "identities": list(status.identities) or None,
             "backend": self.external.backend,
             "attempt": status.attempt,
             "step": _step(spec, status),

@@ -61,6 +61,7 @@ from sluice_operator.kube.rbac import SERVER_KINDS, SERVER_TEMPLATE
 from sluice_operator.kubernetes.readiness import (
     ReadCause,
     describe_shortage,
+    find_identities,
     find_problems,
     find_readiness,
     get_revision,
@@ -140,6 +141,7 @@ class KubernetesEngine:
             route_error="" if is_loaded else self._loaded.get_problem(self._target.namespace),
             limit=limit.message,
             limit_reason=limit.reason,
+            identities=find_identities(self._index(DEPLOYMENT), self._read_cause),
             problems=find_problems(self._index(DEPLOYMENT), self._clock(), self._read_cause),
         )
 

@@ -30,6 +30,7 @@ _LOG_CHARACTERS = 200
 
 RELAY_WAITING, RELAY_PROBLEM = "sluice_relay_waiting", "sluice_relay_problem"
 """Gauges whose value is the time at which a relay reported the label `cause`."""
+RELAY_IDENTITY = "sluice_relay_identity"
 PROBLEM_MEMORY = timedelta(minutes=5)
 
 ReadCause = Callable[[str, str, datetime], str]
@@ -76,6 +77,17 @@ def find_problems(
         for revision, one in workloads.items()
         if annotation(one, LOCATION_ANNOTATION)
         and (cause := read_cause(RELAY_PROBLEM, revision, now - PROBLEM_MEMORY))
+    }
+
+
+def find_identities(workloads: Mapping[str, Object], read_cause: ReadCause) -> dict[str, str]:
+    """Return `ServingStatus.identities`, without those of a revision's earlier Deployments."""
+    return {
+        revision: found
+        for revision, one in workloads.items()
+        if annotation(one, LOCATION_ANNOTATION)
+        and (since := parse_timestamp(one["metadata"].get("creationTimestamp") or ""))
+        and (found := read_cause(RELAY_IDENTITY, revision, since))
     }
 
 

@@ -112,6 +112,7 @@ class LocalEngine:
         with self._lock:
             states = self._model_servers.states(name)
             problems = self._model_servers.read_problems(r for r, s in states.items() if s.answered)
+            identities = self._model_servers.get_identities(states)
         ready = frozenset(revision for revision, state in states.items() if state.ready)
         failed = {revision: state.failed for revision, state in states.items() if state.failed}
         waiting = {r: state.pending_reason for r, state in states.items() if state.pending_reason}
@@ -133,6 +134,7 @@ class LocalEngine:
             routes=routes,
             error=error,
             problems=problems,
+            identities=identities,
         )
 
     def observe_preview(self, name: str) -> PreviewRoute:

@@ -250,13 +250,18 @@ class ModelServer:
 class Relay(ModelServer):
     """The relay to a user's own server. It sends the test request itself."""
 
+    identity = ""
+    """What the latest health check has found behind the URL."""
+
     @override
     def health(self) -> Health:
         """See `Program.health`. A relay stays ready while its server is down, but reports that."""
         health = super().health()
         with suppress(httpx.HTTPError, ValueError):
-            if health.ready and (found := self._explain_unready()).waiting:
-                return found
+            found = self._read_parameters() if health.ready else {}
+            self.identity = str(found.get("identity") or self.identity)
+            if waiting := found.get("waiting"):
+                return Health(ready=False, waiting=str(waiting))
         return health
 
     def read_problem(self) -> str:
@@ -444,6 +449,13 @@ class ModelServers:
         servers = ((name, self._servers[name].server) for name in names)
         found = {name: one.read_problem() for name, one in servers if isinstance(one, Relay)}
         return {name: problem for name, problem in found.items() if problem}
+
+    def get_identities(self, names: Iterable[str]) -> dict[str, str]:
+        """Return `ServingStatus.identities` for these revisions."""
+        servers = ((name, self._servers[name].server) for name in names)
+        return {
+            name: one.identity for name, one in servers if isinstance(one, Relay) and one.identity
+        }
 
     def ready(self) -> frozenset[str]:
         """Return the revisions that are ready."""

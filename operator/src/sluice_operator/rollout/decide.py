@@ -20,6 +20,7 @@ from sluice_operator.rollout.hold_state import (
     keep_manual_pause,
     publish_holds,
 )
+from sluice_operator.rollout.identity import remember_identities
 from sluice_operator.rollout.progress import follow_edits, record_progress
 from sluice_operator.rollout.revision import use_baseline
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
@@ -49,9 +50,10 @@ from sluice_operator.rollout.rules.rollback import (
     remove_when_deleted,
     roll_back_on_harm,
 )
-from sluice_operator.rollout.rules.servers import reject_incomparable_server
+from sluice_operator.rollout.rules.servers import reject_incomparable_server, reject_replaced_server
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
 from sluice_operator.rollout.rules.trade_offs import hold_on_trade_off
+from sluice_operator.rollout.servers import list_replaced
 from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
@@ -63,6 +65,7 @@ RULES: tuple[Rule, ...] = (
     roll_back_on_harm,
     reject_incomparable_server,
     apply_user_action,
+    reject_replaced_server,
     follow_declared_baseline,
     supersede_candidate,
     roll_back_if_tester_rejects,
@@ -117,8 +120,9 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     if spec.is_external:
         result = replace(result, status=clear_peak_weights(result.status))
     after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
+    after = set_standby(spec, status, after, (*seen.barred, *list_replaced(after, seen)))
     return Decision(
-        status=_set_epoch(status, set_standby(spec, status, after, seen.barred)),
+        status=_set_epoch(status, remember_identities(after, seen.serving)),
         events=result.events,
         requeue_after=_find_requeue_delay(status, result.status),
     )

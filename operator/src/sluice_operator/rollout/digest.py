@@ -95,6 +95,7 @@ def _select_fields(version: int) -> dict[str, Any]:
             proofs=_each(_fields("gate definition weight")),
         ),
         manual_pause=_fields("action"),
+        identities=True,
         undo_target=revision,
         earlier_undo_target=revision,
         follow_up=follow_up,

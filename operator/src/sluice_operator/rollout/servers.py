@@ -2,10 +2,11 @@
 
 from sluice_base.allowlist import format_host
 from sluice_core.api.server import Server, ServerRequest, ServerResponse
-from sluice_core.phase import Phase
+from sluice_core.phase import Outcome, Phase
 from sluice_core.rules_version import SERVER_RULES
 from sluice_core.types import Observation, Revision
 
+from sluice_operator.rollout.identity import describe_change
 from sluice_operator.rollout.status import PauseReason, Status
 
 
@@ -41,7 +42,9 @@ def _strip_description(server: Server, rules: int) -> object:
     request = (server.request or ServerRequest()).model_dump(
         exclude={"example", "rows", "id", *admission}
     )
-    return request, server.model_dump(exclude={"request", "response", "objective", "sample"})
+    return request, server.model_dump(
+        exclude={"request", "response", "identity", "objective", "sample"}
+    )
 
 
 def list_other_readings(stable: Server, candidate: Server) -> list[str]:
@@ -71,6 +74,34 @@ def find_retired_url(status: Status, seen: Observation) -> str:
     has_failed_over = status.pause and status.pause.reason is PauseReason.STABLE_AWAY
     target = status.stable if has_failed_over and status.weight else None
     target = status.previous if status.phase is Phase.BAKING else target
+    if target and target.server and describe_change(status, seen.serving, target, by_probes=False):
+        return f"version {target.server.version} at {target.server.url}"
     if not (target and target.server) or seen.serving.error or target.name in seen.serving.ready:
         return ""
     return target.server.url or ""
+
+
+def describe_reuse(status: Status, seen: Observation, former: Revision | None) -> str:
+    """Return which later version has taken the URL of a former stable revision, or ""."""
+    if seen.rules < SERVER_RULES or not ((old := get_relayed(former)) and old.url):
+        return ""
+    later: list[Revision] = []
+    for one in reversed(status.history):
+        if one.revision == former and one.outcome is Outcome.PROMOTED:
+            # While it was stable, a candidate with its URL was rejected as a mistake in the spec.
+            while later and later[-1] not in status.promoted:
+                later.pop()
+            break
+        later.append(one.revision)
+    servers = filter(None, map(get_relayed, (status.candidate, *later, status.stable)))
+    new = next((one for one in servers if locate(one) == locate(old)), old)
+    is_same = new.version == old.version
+    return (
+        "" if is_same else f"version {new.version} has replaced version {old.version} at {old.url}"
+    )
+
+
+def list_replaced(status: Status, seen: Observation) -> tuple[str, ...]:
+    """Return the former stable revisions that must not be a fallback, as their URL was reused."""
+    former = (status.standby, *status.promoted) if get_relayed(status.stable) else ()
+    return tuple(one.name for one in former if one and describe_reuse(status, seen, one))

@@ -308,6 +308,10 @@ class Status:
     undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
     earlier_undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
     """See `rollout.undo_target` for both."""
+    identities: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = field(
+        default=(), repr=False
+    )
+    """See `rollout.identity`."""
     holds: Annotated[tuple[Hold, ...], Field(exclude_if=operator.not_)] = ()
     """What `list_holds` returned at the end of the last pass, and so what users have seen."""
     waivers: Annotated[tuple[Waiver, ...], Field(exclude_if=operator.not_)] = ()

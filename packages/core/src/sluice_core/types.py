@@ -223,6 +223,10 @@ class ServingStatus:
         default_factory=dict, repr=False
     )
     """The cause of each relay's latest failed request, if it is recent. For display only."""
+    identities: Annotated[Mapping[str, str], Field(exclude_if=operator.not_)] = field(
+        default_factory=dict, repr=False
+    )
+    """What each relay finds behind its URL, as `VERSION#DIGEST`. An unknown part is empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

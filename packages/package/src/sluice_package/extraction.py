@@ -24,6 +24,7 @@ ROUNDING: Final = 0.01
 """How far the sum of a row's probabilities may differ from 1, for each of up to ten classes."""
 _FLOAT_ERROR: Final = 1e-5
 _BINARY: Final = 2
+_CONTAINERS: Final = frozenset({list, dict})
 _TRUTHS: Final = {"false": "0", "true": "1"}
 _ENVELOPES: Final = ("instances", "examples", "dataframe_records", "dataframe_split")
 _NAME: Final = re.compile(r"(?!.*\d{4})[\w<>=.+-]{0,32}")
@@ -185,7 +186,7 @@ class PredictionReader:
         return ""
 
     def _find_class(self, value: Any) -> str | None:
-        found = None if type(value) in {list, dict} else self._names.get(value)
+        found = None if type(value) in _CONTAINERS else self._names.get(value)
         if found is None and type(value) is str:
             found = self._names.get(_to_number(_TRUTHS.get(value.lower(), value)))
         return found
@@ -356,6 +357,8 @@ def read_rows(found: Any, names: Sequence[str]) -> Rows:
 def guess_row_counts(request: Any) -> set[int]:
     """Return the numbers of rows that a request can have, for a spec without `request.rows`."""
     if type(request) is dict:
+        if _CONTAINERS.isdisjoint(map(type, request.values())):
+            return {1}
         if tensors := _list_tensors(request.get("inputs")):
             rows = _count_tensor_rows(tensors[0], 0)
             return {rows} if len(tensors[0]["shape"]) > 1 else {rows, 1}

@@ -35,8 +35,8 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
+from sluice_operator.rollout.rules.servers import find_undo_obstacle
 from sluice_operator.rollout.rules.steps import advance
-from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import end_interruption
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
 from sluice_operator.rollout.step_conditions import find_next_step, has_safe_backtest, is_at_preview
@@ -314,10 +314,8 @@ def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> Rule
         )
         why = Message("NothingToUndo", text)
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
-    if url := find_retired_url(status, seen):
-        why = Message(
-            "NothingToUndo", f"is not possible while {url} is unavailable; start it first"
-        )
+    if obstacle := find_undo_obstacle(status, seen):
+        why = Message("NothingToUndo", obstacle)
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, format_cause(action))

@@ -1,4 +1,6 @@
-"""The rule that stops a rollout in which a user's own server cannot be compared with stable."""
+"""Rules that stop a rollout in which a user's own server is incomparable or has been replaced."""
+
+from datetime import timedelta
 
 from sluice_core.api.server import ServerRequest
 from sluice_core.api.v1alpha1 import Spec, StrategyType
@@ -6,9 +8,53 @@ from sluice_core.message import Message
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, Revision
 
-from sluice_operator.rollout.rules.result import RuleResult, start_rollback
-from sluice_operator.rollout.servers import get_relayed, list_other_readings, locate
+from sluice_operator.rollout.identity import describe_change, get_identity
+from sluice_operator.rollout.rules.result import RuleResult, start_rollback, stay
+from sluice_operator.rollout.servers import (
+    describe_reuse,
+    find_retired_url,
+    get_relayed,
+    list_other_readings,
+    locate,
+)
 from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.undo_target import find_previous_stable
+
+IDENTITY_WAIT = timedelta(minutes=2)
+"""An undo continues without an identity after this time, as Prometheus may be unavailable."""
+_RESTORE = (
+    "start the earlier model again, and apply it as a new version with the Immediate strategy"
+)
+
+
+def find_undo_obstacle(status: Status, seen: Observation) -> str:
+    """Return why the undo target's server cannot get the traffic, or ""."""
+    target = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
+    if change := describe_reuse(status, seen, target) or describe_change(
+        status, seen.serving, target
+    ):
+        return f"is not possible, because {change}; {_RESTORE}"
+    url = find_retired_url(status, seen)
+    return url and f"is not possible while {url} is unavailable; start it first"
+
+
+def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
+    """A candidate or undo target is rolled back if another model has taken its URL."""
+    if not (status.identities and status.on_trial and (candidate := status.candidate)):
+        return None
+    name = candidate.name
+    change = describe_change(status, seen.serving, candidate, by_probes=status.going_back)
+    if change and not find_retired_url(status, seen):
+        advice = "give the new model its own version, or correct model.identity"
+        text = f"{change}; {_RESTORE if status.going_back else advice}"
+        cause = Message("ModelReplaced", text, revision=name)
+        return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
+    is_awaited = any(get_identity(status, candidate)) and name not in seen.serving.identities
+    is_early = status.since and seen.now - status.since < IDENTITY_WAIT
+    if status.phase is Phase.PREPARING and is_awaited and is_early and name in seen.serving.ready:
+        text = f"Waiting for {name} to report which model runs at its URL"
+        return stay(status, Message("WaitingForReady", text, revision=name))
+    return None
 
 
 def reject_incomparable_server(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

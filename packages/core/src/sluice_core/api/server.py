@@ -15,6 +15,7 @@ SERVER_PREFIX = "server://"
 BASE_PATH = "/v2/models/{deployment}/server"
 """The gateway's path to which callers append the server's own paths."""
 MAX_EXAMPLE_LENGTH = 8192
+MAX_PROBES, MAX_PROBE_LENGTH = 4, 2048
 
 Expression = Annotated[str, Field(min_length=1, max_length=512)]
 ClassName = Annotated[str, Field(min_length=1, max_length=128)]
@@ -89,6 +90,19 @@ class ServerResponse(ApiModel):
         return bool(self.score or self.confidence)
 
 
+class ServerIdentity(ApiModel):
+    """What shows which model runs behind a URL."""
+
+    header: Annotated[str, Field(max_length=128, pattern=r"^[A-Za-z0-9_.-]+$")] | None = None
+    """Response header with the model's version."""
+    field: Expression | None = None
+    """Without `header`, the JMESPath expression for that version in a response."""
+    probes: tuple[Annotated[str, Field(max_length=MAX_PROBE_LENGTH)], ...] = Field(
+        default=(), max_length=MAX_PROBES
+    )
+    """JSON requests that are sent every minute, and must keep their predictions."""
+
+
 class ServerGoal(StrEnum):
     """The kind of result that users of the model depend on."""
 
@@ -158,6 +172,10 @@ class Server(ApiModel):
     """The server's requests for predictions."""
     response: ServerResponse | None = Field(default=None, repr=False)
     """The predictions in the server's responses."""
+    identity: Annotated[ServerIdentity | None, Field(exclude_if=operator.not_)] = Field(
+        default=None, repr=False
+    )
+    """Detects that another model has replaced this version behind `url`."""
     objective: ServerObjective | None = Field(default=None, repr=False)
     """What the server's model is for. Default: as in `sample`, or else `classify` or `amount`."""
     sample: Uri | None = Field(default=None, repr=False)

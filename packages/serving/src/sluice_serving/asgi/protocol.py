@@ -34,6 +34,10 @@ class JoiningProtocol(HttpProtocol):
         self._socket = transport.get_extra_info("socket")
         self.app_state = {TRANSPORT: self.transport}
 
+
+class TimingProtocol(JoiningProtocol):
+    """The protocol for a server that predicts in its event loop, unlike a relay."""
+
     @override
     def data_received(self, data: bytes) -> None:
         """Note the time, because a request waits in its socket while the event loop predicts."""

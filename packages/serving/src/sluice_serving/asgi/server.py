@@ -13,7 +13,7 @@ import uvicorn
 from typing_extensions import override
 
 from sluice_serving.asgi.app import ModelApp
-from sluice_serving.asgi.protocol import JoiningProtocol
+from sluice_serving.asgi.protocol import JoiningProtocol, TimingProtocol
 from sluice_serving.asgi.settings import ModelSettings, ServerSettings, read_settings
 from sluice_serving.errors import SettingsError
 from sluice_serving.http_response import Receive, Scope, Send
@@ -72,7 +72,7 @@ async def serve(folder: Path) -> None:
 
     config = uvicorn.Config(
         app,
-        http=JoiningProtocol,
+        http=JoiningProtocol if wanted.parameters.server else TimingProtocol,
         ws="none",
         lifespan="off",
         log_config=None,

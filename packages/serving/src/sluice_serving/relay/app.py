@@ -5,7 +5,6 @@ import re
 import time
 from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import lru_cache, partial
 from http import HTTPStatus
 from urllib.parse import unquote_to_bytes
@@ -173,7 +172,7 @@ class RelayApp(ModelApp):
         seconds = self._request.timeout_seconds
         sending = upstream.send(method, target, headers, body, seconds, share, lambda *_: True)
         sent: Reply = await (sending if isinstance(body, Upload) else caller.attend(sending))
-        reply = sent._replace(headers=_keep_end_to_end(sent.headers))
+        reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body, sent.stream)
         if reply.status not in WITHOUT_BODY:
             reply.headers.extend(one for one in sent.headers if one[0] == b"content-length")
         self._model.links.adapt(reply.headers, self._get_prefix(own), target, is_prediction=False)
@@ -264,9 +263,10 @@ class RelayApp(ModelApp):
         answered: float | None = None,
     ) -> None:
         self._metrics.end_request("POST", _TEMPLATE, status, began)
-        outcome = None if identity.fallback else _find_outcome(status)
         seconds = (answered or time.perf_counter()) - began
-        self._model.backlog.add(partial(relay.count, outcome, seconds))
+        self._model.backlog.add(
+            lambda: relay.count(None if identity.fallback else _find_outcome(status), seconds)
+        )
         if failure and not identity.fallback:
             relay.problems.count_failure(failure)
 
@@ -285,13 +285,14 @@ class RelayApp(ModelApp):
             headers = [(k, _keep_readable(v) if k == b"accept-encoding" else v) for k, v in headers]
         try:
             seconds, target = self._find_timeout(identity), model.server_path + query
-            sent = await model.upstream.send(
+            reply = await model.upstream.send(
                 "POST", target, headers, body, seconds, share, partial(is_streamed, query, body)
             )
         except UpstreamError as error:
             return _describe_failure(error), error.with_traceback(None)
-        reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body, sent.stream)
+        reply.headers = _keep_end_to_end(reply.headers)
         if reply.stream:
+            relay.identity.note_version(dict(reply.headers), None)
             if self._request.id:
                 loop = asyncio.get_running_loop()
                 found = await loop.run_in_executor(self._parsing, relay.find_id, body, named)
@@ -323,27 +324,40 @@ class RelayApp(ModelApp):
         body: bytes,
         reply: Reply,
     ) -> UpstreamError | None:
-        def record(most: int, *, is_tiny: bool = False) -> UpstreamError | None:
-            try:
-                task = relay.read(identity, headers, body, reply, most)
-            except UpstreamError as error:  # its traceback would keep the parsed bodies in memory
-                plain = UpstreamError(str(error), code=error.code)
-                return self._model.hide_credentials(plain, reply)
-            if is_tiny:
-                self._model.backlog.add(task)
-            else:
-                task()
-            return None
-
         if (size := len(body) + len(reply.body)) <= MAX_SMALL_BYTES:
-            with suppress(BodyTooLargeError):
-                is_tiny = size <= MAX_TINY_BYTES and b"content-encoding" not in headers
-                return record(min(MAX_SMALL_BYTES, relay.limit), is_tiny=is_tiny)
+            is_tiny = size <= MAX_TINY_BYTES and b"content-encoding" not in headers
+            most = min(MAX_SMALL_BYTES, relay.limit)
+            try:
+                return self._read(relay, identity, headers, body, reply, most, is_tiny=is_tiny)
+            except BodyTooLargeError:
+                pass
         loop = asyncio.get_running_loop()
-        failure = await loop.run_in_executor(self._parsing, record, relay.limit)
+        read = partial(self._read, relay, identity, headers, body, reply, relay.limit)
+        failure = await loop.run_in_executor(self._parsing, read)
         if size > MAX_SHARED_BYTES:
             loop.call_soon(release_memory)
         return failure
+
+    def _read(
+        self,
+        relay: RelayService,
+        identity: RequestIdentity,
+        headers: dict[bytes, bytes],
+        body: bytes,
+        reply: Reply,
+        most: int,
+        *,
+        is_tiny: bool = False,
+    ) -> UpstreamError | None:
+        try:
+            task = relay.read(identity, headers, body, reply, most)
+        except UpstreamError as error:  # its traceback would keep the parsed bodies in memory
+            return self._model.hide_credentials(UpstreamError(str(error), code=error.code), reply)
+        if is_tiny:
+            self._model.backlog.add(task)
+        else:
+            task()
+        return None
 
 
 def _keep_end_to_end(headers: Headers) -> Headers:
@@ -389,10 +403,13 @@ def _describe_failure(error: UpstreamError) -> Reply:
 
 async def _send_reply(send: Send, reply: Reply, *, is_head: bool) -> None:
     """Send a large body in parts, so that it stays in its budget until the client has read it."""
-    status, headers, body, _ = reply
+    status, headers, body = reply.status, reply.headers, reply.body
     if not is_head and status not in WITHOUT_BODY:
         headers.append((b"content-length", b"%d" % len(body)))
     await send({"type": "http.response.start", "status": status, "headers": headers})
-    for end in range(MAX_SMALL_BYTES, (len(body) or 1) + MAX_SMALL_BYTES, MAX_SMALL_BYTES):
+    if len(body) <= MAX_SMALL_BYTES:
+        await send({"type": "http.response.body", "body": body})
+        return
+    for end in range(MAX_SMALL_BYTES, len(body) + MAX_SMALL_BYTES, MAX_SMALL_BYTES):
         part = body[end - MAX_SMALL_BYTES : end]
         await send({"type": "http.response.body", "body": part, "more_body": end < len(body)})

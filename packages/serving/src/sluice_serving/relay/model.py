@@ -4,9 +4,10 @@ import asyncio
 import json
 import os
 import time
+from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from sluice_package.errors import PackageError
 from typing_extensions import override
@@ -21,6 +22,7 @@ from sluice_serving.metrics import INTERFACES
 from sluice_serving.relay.backlog import Backlog
 from sluice_serving.relay.bodies import hide_values, parse_document
 from sluice_serving.relay.credentials import Credentials, read_credentials
+from sluice_serving.relay.identity import digest_predictions
 from sluice_serving.relay.links import Links
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
@@ -32,10 +34,12 @@ CONNECT_SECONDS = 0.5
 MAX_RETRY_SECONDS = 30.0
 """Test requests can have side effects, so the time between them doubles up to this limit."""
 WATCH_SECONDS = 2.0
+PROBE_SECONDS = 60.0
 TLS_WATCH_SECONDS = 10.0
 MAX_QUOTED_LENGTH = 250
 SUCCESSES, REDIRECTS, REJECTIONS = range(200, 300), range(300, 400), range(400, 500)
 RESPONSES = MemoryBudget(16 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
+Reading = TypeVar("Reading")
 
 
 class RelayedModel(ServedModel):
@@ -87,6 +91,7 @@ class RelayedModel(ServedModel):
         return super().describe() | build_parameters(
             engine="relay",
             interface=self._interface,
+            identity=self.relay.identity.published if self.relay else "",
             waiting=problems.waiting if problems else "",
             problem=problems.latest if problems else "",
         )
@@ -124,9 +129,13 @@ class RelayedModel(ServedModel):
 
     async def _follow_server(self, relay: RelayService, settings: RuntimeSettings) -> None:
         interface = relay.package.describe_interface() | await self._wait_for_server(relay)
+        await self._identify(relay)
         INTERFACES.publish(settings, interface)
         self._interface, self.ready = json.dumps(interface), True
         relay.problems.set_waiting("")
+        await asyncio.gather(self._watch_health(relay), self._repeat_probes(relay))
+
+    async def _watch_health(self, relay: RelayService) -> None:
         checked_at, problem = time.monotonic(), ""
         quiet = TLS_WATCH_SECONDS if self.upstream.is_encrypted else WATCH_SECONDS / 2
         while True:
@@ -134,9 +143,35 @@ class RelayedModel(ServedModel):
             self._rotate_credentials(relay)
             self.upstream.close_idle()
             relay.problems.expire()
+            relay.identity.publish()
             if problem or time.monotonic() - max(checked_at, self.upstream.answered_at) > quiet:
                 checked_at, earlier, problem = time.monotonic(), problem, await self._find_outage()
+                if earlier and not problem:
+                    await self._identify(relay, has_restarted=True)
                 relay.problems.set_waiting(earlier and problem)  # one failure may be a restart
+
+    async def _repeat_probes(self, relay: RelayService) -> None:
+        while self.server.identity.probes:
+            await asyncio.sleep(PROBE_SECONDS)
+            await self._identify(relay)
+
+    async def _identify(self, relay: RelayService, *, has_restarted: bool = False) -> None:
+        """Accept new answers to the probes only if they repeat, as some models are random."""
+        identity, example = relay.identity, self.server.request.example.encode()
+        try:
+            if has_restarted and identity.has_version and example:
+                await self._send_test(example, relay.read_probe)
+            if (digest := await self._send_probes(relay)) != identity.digest:
+                identity.digest = digest if digest == await self._send_probes(relay) else ""
+        except (UpstreamError, HttpError) as error:
+            problem = f"fails a request for model.identity: it {error}"
+            relay.problems.report(UpstreamError(problem, code="UpstreamFailed"))
+        identity.publish()
+
+    async def _send_probes(self, relay: RelayService) -> str:
+        probes = self.server.identity.probes
+        answers = [await self._send_test(one.encode(), relay.read_probe) for one in probes]
+        return digest_predictions(answers) if answers else ""
 
     async def _wait_for_server(self, relay: RelayService) -> dict[str, Any]:
         """Return what the test request adds to the interface."""
@@ -144,7 +179,9 @@ class RelayedModel(ServedModel):
         while True:
             try:
                 await self.upstream.check_connection()
-                return {"example": await self._send_example(relay, body)} if body else {}
+                return (
+                    {"example": await self._send_test(body, relay.describe_example)} if body else {}
+                )
             except (UpstreamError, HttpError) as error:
                 is_down = isinstance(error, UpstreamError) and error.code == "UpstreamUnreachable"
                 action = f"fails the test request to {self.server_path.decode()}: it "
@@ -153,7 +190,7 @@ class RelayedModel(ServedModel):
             await asyncio.sleep(pause)
             self._rotate_credentials(relay)
 
-    async def _send_example(self, relay: RelayService, body: bytes) -> dict[str, Any]:
+    async def _send_test(self, body: bytes, read: Callable[[bytes, Reply], Reading]) -> Reading:
         plain = {b"content-type": JSON, b"accept": b"*/*", b"user-agent": b"sluice-relay"}
         headers = list((plain | self.upstream.credentials.headers).items())
         seconds = self.server.request.timeout_seconds
@@ -169,7 +206,7 @@ class RelayedModel(ServedModel):
             error = UpstreamError(problem, hint=found.hint, code=found.code)
             raise self.hide_credentials(error, reply)
         try:
-            return await asyncio.to_thread(relay.describe_example, body, reply)
+            return await asyncio.to_thread(read, body, reply)
         except UpstreamError as error:
             raise self.hide_credentials(error, reply) from None
 

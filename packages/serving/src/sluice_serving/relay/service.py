@@ -35,6 +35,7 @@ from sluice_serving.model_service import check_request_id
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
 from sluice_serving.relay.bodies import parse_document
+from sluice_serving.relay.identity import Identity
 from sluice_serving.relay.problems import Problems
 from sluice_serving.relay.sample import build_package
 from sluice_serving.relay.settings import RelaySettings
@@ -92,6 +93,7 @@ class RelayService:
         self.package = package = build_package(server, reader, sample)
         self._metrics = RequestMetrics(settings.deployment, settings.revision)
         self.problems = Problems(settings, server.url)
+        self.identity = Identity(server.identity, settings)
         self.limit = read_body_limit()
         self._names = [one.name for one in package.contract.input.columns] if sample else []
         self._parser = RequestParser(package.contract, package.profile, _ANY_SPELLING)
@@ -99,6 +101,10 @@ class RelayService:
         """The number of predictions for a single record, such as the days of a forecast."""
         if request.example:
             self._check_example(request.example.encode())
+        for number, probe in enumerate(server.identity.probes, 1):
+            if not self._read_request(probe.encode(), {}, self.limit).counts:
+                problem = f"item {number} of identity.probes is not a JSON request with rows"
+                raise SettingsError(problem, code="InvalidSettings")
         histogram = InputHistogram(package.profile, package.contract)
         self._histogram = register_histogram(settings, histogram)
         self._tagger = SegmentTagger(settings, package.sample or package)
@@ -164,6 +170,15 @@ class RelayService:
             "fields": sorted(name[:64] for name in first) if has_fields else None,
         }
 
+    def read_probe(self, body: bytes, reply: Reply) -> Predictions:
+        """Return the predictions for one of `identity.probes`, without recording them.
+
+        Raises:
+            UpstreamError: The response is unreadable.
+        """
+        counts = self._read_request(body, {}, self.limit).counts
+        return self._read_response(reply, counts, self.limit)[1]
+
     def close(self) -> None:
         """Flush predictions to the spool and summaries to the ledger."""
         for recorder in self._recorders or ():
@@ -198,7 +213,9 @@ class RelayService:
         self, reply: Reply, counts: Collection[int], most: int
     ) -> tuple[Any, Predictions]:
         try:
-            document, _ = self._parse(reply.body, dict(reply.headers), most)
+            document, _ = self._parse(reply.body, headers := dict(reply.headers), most)
+            if self.identity.has_version:
+                self.identity.note_version(headers, document)
             return document, self._reader.read(document, counts)
         except UnreadableBodyError as error:
             is_guess = error.code == "WrongPredictionCount" and self._rows is None

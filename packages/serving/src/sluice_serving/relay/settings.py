@@ -31,10 +31,19 @@ class ObjectiveSettings(_Section):
     error_cap: float | None = Field(default=None, gt=0)
 
 
+class IdentitySettings(_Section):
+    """`spec.model.identity`."""
+
+    header: str = ""
+    field: str = ""
+    probes: tuple[str, ...] = ()
+
+
 class RelaySettings(_Section):
     """The fields that the relay needs. It ignores the others."""
 
     url: str = Field(pattern=r"^https?://[^@?#\s/][^@?#\s]*$")
     request: RequestSettings = RequestSettings()
     response: dict[str, Any] = Field(default_factory=dict)
+    identity: IdentitySettings = IdentitySettings()
     objective: ObjectiveSettings | None = None

@@ -9,6 +9,7 @@ import ssl
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
 from http import HTTPStatus
 from typing import NamedTuple, TypeAlias, cast
 from urllib.parse import urlsplit
@@ -45,7 +46,8 @@ class UpstreamError(ServingError):
         return int(HTTPStatus.GATEWAY_TIMEOUT if is_late else HTTPStatus.BAD_GATEWAY)
 
 
-class Reply(NamedTuple):
+@dataclass(slots=True)
+class Reply:
     """A response, whose header names are in lower case."""
 
     status: int

@@ -17,7 +17,7 @@ RESTORED_CODE: Final = "RestoredFromBackup"
 _MEMORY: Final = (
     *("phase", "since", "message", "decided", "attempt", "stable", "candidate", "previous"),
     *("standby", "step", "retreat", "goingBack", "rejected", "history", "registry", "code"),
-    *("governance", "undoTarget"),
+    *("governance", "undoTarget", "identities"),
 )
 """The status fields to restore. The rest (gates, conditions, timers, the last action) were observed
 in the old cluster."""

@@ -32,8 +32,15 @@ from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count
 from sluice.services.own_server import detect
 from sluice.services.own_server.detect import BINARY, ask_for
+from sluice.services.own_server.identity import draft_identity
 from sluice.services.own_server.options import Server
-from sluice.services.own_server.probe import read_bodies, read_secret, save_secret, send_request
+from sluice.services.own_server.probe import (
+    Answer,
+    read_bodies,
+    read_secret,
+    save_secret,
+    send_request,
+)
 from sluice.services.own_server.reading import check_ids, check_names, check_predictions
 from sluice.services.own_server.sample import Sample, store_sample
 
@@ -168,7 +175,12 @@ def _locate(given: Server) -> tuple[Object, list[str]]:
 
 
 def draft_model(
-    target: Target, name: str, given: Server, build_policy: Callable[[ModelPackage], Policy]
+    target: Target,
+    name: str,
+    given: Server,
+    build_policy: Callable[[ModelPackage], Policy],
+    *,
+    is_new: bool = True,
 ) -> tuple[Object, Policy]:
     """Return `spec.model`, and the policy for a package that describes the server.
 
@@ -179,7 +191,8 @@ def draft_model(
     given = _normalize(given)
     (model, urls), requests = _locate(given), read_bodies(given.request, "--request")
     secret = read_secret(target, given.secret, urls) if given.secret else {}
-    answers = _collect_responses(given, urls, requests, secret)
+    replies = _collect_responses(given, urls, requests, secret)
+    answers = {url: [one.document for one in found] for url, found in replies.items()}
     request, answer = requests[0], next(iter(answers.values()))[0]
     selector = given.rows or detect.detect_rows(request, answer)
     rows = Expression("request.rows", selector).select(request)
@@ -199,6 +212,8 @@ def draft_model(
         check_ids(given.request_id, requests)
         model["request"]["id"] = given.request_id
     model |= {"response": response, "objective": {"goal": objective.goal.value}}
+    if is_new and (identity := draft_identity(given, requests, [*replies.values()])):
+        model["identity"] = identity
     with TemporaryDirectory(prefix="sluice-sample-") as folder:
         package = sample.seal(Path(folder), response.get("classes", ()), objective)
         policy = build_policy(package)
@@ -228,13 +243,13 @@ def _keep_authentication() -> dict[str, str]:
 
 def _collect_responses(
     given: Server, urls: Sequence[str], requests: Sequence[Any], secret: Mapping[str, str]
-) -> dict[str, list[Any]]:
+) -> dict[str, list[Answer]]:
     if given.response is None:
         return {url: [send_request(url, one, secret) for one in requests] for url in urls}
     if len(saved := read_bodies(given.response, "--response")) != len(requests):
         counts = format_count(len(saved), "response"), format_count(len(requests), "request")
         raise ask_for("found {} for {}".format(*counts), Text("save one for each in {--response}"))
-    return {"the saved response": saved}
+    return {"the saved response": [Answer(one, {}) for one in saved]}
 
 
 def redraft_model(target: Target, name: str, given: Server, body: Object) -> Object:
@@ -254,7 +269,7 @@ def redraft_model(target: Target, name: str, given: Server, body: Object) -> Obj
     if passed <= {"url", "image", "version"}:
         model = move_model(current, given.image or given.url, str(given.version), "url")
     else:
-        drafted, _ = draft_model(target, name, given, lambda _: None)
+        drafted, _ = draft_model(target, name, given, lambda _: None, is_new=False)
         kept = {k: v for k, v in current.get("request", {}).items() if k != "serverPath"}
         request = kept | drafted["request"] | {"path": kept.get("path", api.ServerRequest().path)}
         access = body["spec"].get("access")

@@ -87,6 +87,8 @@ _COMMENTS: Final = {
     "request": "Each version must answer `example` before it gets traffic.",
     "otherPaths": "Stable serves these with any method, including any administrative routes.",
     "credentials": "Callers send their own. `Secret` would sign in every caller with the Secret.",
+    "identity": "Shows that another model has taken a URL.",
+    "probes": "Sent every minute. Remove them if the same request can get other predictions.",
     "baseline": "A new deployment starts with this version. Update it when you retire that one.",
     "response": "JMESPath expressions select what is recorded. Responses stay unchanged.",
     "allowMirroring": "A candidate gets copies of requests, which repeat any side effects.",
@@ -190,7 +192,7 @@ def _format_model(model: Object) -> list[str]:
     lines = []
     for key in sorted(model, key=lambda one: one not in {"version", "url", "image", "baseline"}):
         lines += [f"# {_COMMENTS[key]}"] if key in _COMMENTS else []
-        if key in {"request", "response"}:
+        if key in {"request", "response", "identity"}:
             lines.append(f"{key}:")
             for name, one in model[key].items():
                 lines += [f"  # {_COMMENTS[name]}"] if name in _COMMENTS else []

@@ -17,7 +17,7 @@ class Server:
     _: KW_ONLY
     request: Any = field(default=None, repr=False)
     """The body of one request: a dict or list, JSON text, or a file. A text or file can have
-    several, as in JSON Lines. The draft is checked on each, and stores the first.
+    several, as in JSON Lines. The draft is checked on each.
     """
     response: Any = field(default=None, repr=False)
     """A saved response to each request. With it, no request is sent."""
@@ -32,7 +32,7 @@ class Server:
     secret: str = ""
     """The name of the Secret with the server's credentials."""
     allow_mirroring: bool = False
-    """Whether candidates may get copies of requests, which repeat their side effects."""
+    """Whether Sluice may send copies of requests and probes, which repeat their side effects."""
     log_only: bool = False
     """Whether you only log its predictions with `Client.log`, instead of passing `url`."""
     random_split: bool = False

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import httpx
 from sluice_base.allowlist import format_host, is_url_listed
@@ -29,6 +29,13 @@ _EXCERPT: Final = 300
 _OFFLINE: Final = Text(
     "start the server, or if this machine cannot reach it, pass a saved response with {--response}"
 )
+
+
+class Answer(NamedTuple):
+    """A server's response."""
+
+    document: Any
+    headers: Mapping[str, str]
 
 
 def read_bodies(given: Any, flag: str) -> list[Any]:
@@ -109,7 +116,7 @@ def save_secret(target: Target, name: str, keys: Mapping[str, str]) -> None:
         inform(f"stored the credentials in {folder}")
 
 
-def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
+def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Answer:
     """Return the JSON response. Redirects are not followed, and time and size are limited.
 
     Raises:
@@ -136,7 +143,7 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Any:
         hint = Text("check the credentials of {--secret}") if headers else hint
     elif response.is_success:
         try:
-            return json.loads(body)
+            return Answer(json.loads(body), dict(response.headers))
         except (ValueError, RecursionError):
             problem = f"{response.headers.get('content-type', '')!r} that is not one JSON document"
     else:

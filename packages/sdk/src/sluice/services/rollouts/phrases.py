@@ -44,6 +44,7 @@ CAUSES: Final = {
     "Reverted": ", because the spec names the stable model again",
     "Superseded": ", because the spec names another model",
     "NotCleared": ", because the governance policy no longer permits it",
+    "ModelReplaced": ", because another model has taken its URL",
     "NotComparable": ", because it cannot be compared with the stable model",
     "RejectsRequests": ", because it rejected requests",
     "LossNotAccepted": ", because its loss in the latest period was not accepted in time",

@@ -31,6 +31,7 @@ _NOTES = {
     "QualityJudged": "quality",
     "Compatible": "compatibility",
     "ChecksLimited": "not checked",
+    "ModelUnchanged": "identity",
     "FeaturesVerified": "features",
     "UsersCounted": "users",
     "FollowingAlias": "registry",
@@ -291,6 +292,7 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
         for one in view["conditions"]
         if one["type"] in _NOTES
         and one["message"] not in view["message"]
-        and one["reason"] not in {"Compatible", "NothingPending", "Sending", "VerdictOverturned"}
+        and one["reason"]
+        not in {"Compatible", "NothingPending", "SameIdentity", "Sending", "VerdictOverturned"}
         and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
     ]

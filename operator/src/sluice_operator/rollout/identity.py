@@ -1,0 +1,51 @@
+"""Remembers the model that each relay first found behind its URL, and detects another one.
+
+A server's own version is certain. Answers to probes are not, because live features can change them.
+"""
+
+from dataclasses import replace
+
+from sluice_core.phase import Phase
+from sluice_core.types import Revision, ServingStatus
+
+from sluice_operator.rollout.status import Status
+
+
+def get_identity(status: Status, revision: Revision) -> tuple[str, str]:
+    """Return the first version and digest of a revision. An unknown one is empty."""
+    known = dict(one.partition("=")[::2] for one in status.identities)
+    return known.get(revision.name, "").partition("#")[::2]
+
+
+def remember_identities(status: Status, serving: ServingStatus) -> Status:
+    """Keep the identity of each revision that can get traffic. A new rollout starts without one."""
+    if not (status.identities or serving.identities):
+        return status
+    loaded = (status.stable, status.candidate, status.previous, status.standby)
+    kept = set()
+    for one in filter(None, (*loaded, status.undo_target, status.earlier_undo_target)):
+        pairs = zip(get_identity(status, one), _get_current(serving, one), strict=True)
+        parts = [first or current for first, current in pairs]
+        is_new = one == status.candidate and status.phase is Phase.PREPARING
+        if any(parts) and (status.going_back or not is_new):
+            kept.add(f"{one.name}={'#'.join(parts)}")
+    return replace(status, identities=tuple(sorted(kept)))
+
+
+def describe_change(
+    status: Status, serving: ServingStatus, revision: Revision | None, *, by_probes: bool = True
+) -> str:
+    """Return what shows that the revision's URL has another model now, or ""."""
+    if not (revision and revision.server and (url := revision.server.url)):
+        return ""
+    version, digest = get_identity(status, revision)
+    new_version, new_digest = _get_current(serving, revision)
+    if version and new_version not in {"", version}:
+        return f"{url} now reports the model version {new_version} instead of {version}"
+    if by_probes and digest and new_digest not in {"", digest}:
+        return f"{url} no longer answers the probes as version {revision.server.version} did"
+    return ""
+
+
+def _get_current(serving: ServingStatus, revision: Revision) -> tuple[str, str]:
+    return serving.identities.get(revision.name, "").partition("#")[::2]
