@@ -292,6 +292,8 @@ class RelayService:
         )
         recorder.record(answered)
         if mirrored:
+            if columns is not None:
+                traffic.record_mirrored(answered, columns)
             return
         if columns is not None:
             traffic.record(answered, columns, None, traffic.inputs.read_extras(request.rows))
