@@ -198,6 +198,67 @@ featureFill:
     topologySpreadConstraints: []
     # PriorityClass of the Pods.
     priorityClassName: ''
+# Scheduled imports of labels from databases and lake tables.
+labelImport:
+  # One CronJob each, with `name`, `path` and optionally `query`, `watermark`, `schedule` and
+  # `args`. Variables come from the ConfigMap and the Secret of the pipeline steps.
+  sources: []
+  # Cron schedule, in UTC.
+  schedule: 17 * * * *
+  # Timeout in seconds. The next run resumes an import that was stopped.
+  deadlineSeconds: 21600
+  # Image that contains the `sluice` command.
+  image:
+    # Image registry. Leave empty for the default registry.
+    registry: ''
+    # Image repository.
+    repository: sluice-components
+    # Image tag. Defaults to the chart's appVersion. `latest` is rejected.
+    tag: ''
+    # Image digest. If set, it is used instead of the tag.
+    digest: ''
+    # Image pull policy.
+    pullPolicy: IfNotPresent
+  # Resources of an import. It sorts rows on the node's disk.
+  resources:
+    # Resource requests.
+    requests:
+      # CPU, in cores.
+      cpu: 250m
+      # Memory, in bytes.
+      memory: 512Mi
+    # Resource limits.
+    limits:
+      # CPU, in cores.
+      cpu: '2'
+      # Memory, in bytes.
+      memory: 2Gi
+  # ServiceAccount of the Jobs. It needs no Kubernetes permissions.
+  serviceAccount:
+    # Create the ServiceAccount. If false, the one in `name` must exist.
+    create: true
+    # Name of the ServiceAccount. Defaults to the name of the chart's objects.
+    name: ''
+    # Annotations of the ServiceAccount, for example to bind it to a cloud IAM role.
+    annotations: {}
+  # Pod scheduling, metadata and user ID.
+  pod:
+    # User and group ID of the processes, and group ID of the volumes.
+    runAsUser: 65532
+    # Additional Pod annotations.
+    annotations: {}
+    # Additional Pod labels.
+    labels: {}
+    # Node selector of the Pods.
+    nodeSelector: {}
+    # Tolerations of the Pods.
+    tolerations: []
+    # Affinity of the Pods. Replaces the chart's default affinity, if it has one.
+    affinity: {}
+    # Topology spread constraints of the Pods.
+    topologySpreadConstraints: []
+    # PriorityClass of the Pods.
+    priorityClassName: ''
 # Defaults for `sluice train --namespace`.
 training:
   # Where local sources are uploaded, as `s3://BUCKET/FOLDER`. Defaults to `sources` in MLflow's

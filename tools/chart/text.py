@@ -14,7 +14,7 @@ from tools.page.mark import SENTENCE, marked_json
 WIDTH = 100
 SCHEMA = "http://json-schema.org/draft-07/schema#"
 LIBRARY = {"type": "object", "description": "Added by helm for the library chart; nothing to set."}
-OWN_VALUES = ("global", "featureFill", "training", "backup", "front", "console")
+OWN_VALUES = ("global", "featureFill", "labelImport", "training", "backup", "front", "console")
 """Groups that are not subcharts. The umbrella chart lists and validates all of their values."""
 
 

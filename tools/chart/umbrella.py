@@ -16,6 +16,7 @@ from tools.chart.data_values import (
 from tools.chart.feature_values import FeatureFillValues, ValkeyValues
 from tools.chart.front_values import FrontValues
 from tools.chart.kfp_values import KfpArtifacts, KfpValues
+from tools.chart.label_values import LabelImportValues
 from tools.chart.operator_values import LedgerToken, OperatorSettings
 from tools.chart.operator_values import Values as OperatorValues
 from tools.chart.part import Global, Part, SecretKeys
@@ -92,6 +93,8 @@ class Umbrella(Part):
     """The online store for feature views. Also set `seldon.featureStore.existingSecret`."""
     feature_fill: FeatureFillValues = FeatureFillValues()
     """The scheduled fill of the online store."""
+    label_import: LabelImportValues = LabelImportValues()
+    """Scheduled imports of labels from databases and lake tables."""
     training: TrainingValues = TrainingValues()
     """Defaults for `sluice train --namespace`."""
     backup: BackupValues = BackupValues()

@@ -286,4 +286,5 @@ def submit(server: Server, kind: str, record: Mapping[str, Any]) -> Exchange[Sub
         corrected=document.get("corrected", 0),
         unmatched=document.get("unanswered", 0),
         erased=document.get("erased", 0),
+        unsampled=document.get("unsampled", 0),
     )

@@ -58,3 +58,5 @@ class Submission:
     """New records that have no prediction yet. They count if the prediction arrives later."""
     erased: int = 0
     """Records that were discarded, because their request has been erased."""
+    unsampled: int = field(default=0, repr=False)
+    """Records for predictions that are outside the ledger's sample."""

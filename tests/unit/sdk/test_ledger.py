@@ -161,3 +161,10 @@ def test_review_rows_are_exported_and_imported(client, ledger, tmp_path):
     assert client.import_reviews(tmp_path / "done.parquet", by="ann").new == 1
     labelled = client.reviews("loans", labelled=True)
     assert labelled[["request_id", "label", "by"]].to_numpy().tolist() == [["b", "1", "ann"]]
+
+
+def test_labelled_predictions_include_those_of_batches(client, ledger):
+    ledger.append_predictions([answered("b0", "churn-a.batch", confidence=0.9)])
+    client.label(["r0", "b0"], [1, 0])
+    assert read_labels(client) == ["1", "0"]
+    assert len(client.labelled_predictions("churn", "churn-a.batch")) == 1

@@ -191,11 +191,17 @@ def connect(engine: sa.Engine, name: str) -> sa.Connection:
         ) from None
 
 
-def _iter_rows(connection: sa.Connection, query: str, name: str) -> Iterator[pa.Table]:
+def expand_query(query: str, dialect: sa.Dialect) -> str:
+    """Return a SELECT statement without a semicolon, also for a table name."""
     text = query.strip().rstrip(";")
-    if _TABLE.fullmatch(text):
-        quoted = map(connection.dialect.identifier_preparer.quote, text.split("."))
-        text = f"select * from {'.'.join(quoted)}"  # noqa: S608 - the query is the user's own
+    if not _TABLE.fullmatch(text):
+        return text
+    quoted = map(dialect.identifier_preparer.quote, text.split("."))
+    return f"select * from {'.'.join(quoted)}"  # noqa: S608 - the query is the user's own
+
+
+def _iter_rows(connection: sa.Connection, query: str, name: str) -> Iterator[pa.Table]:
+    text = expand_query(query, connection.dialect)
     is_described = keep_server_texts(connection)
     # Send the text verbatim. SQLAlchemy would treat `:` as a parameter, and drivers `%`.
     found = connection.execution_options(

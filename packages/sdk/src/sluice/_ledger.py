@@ -1,7 +1,7 @@
 """Labels, events and their results in the ledger."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from os import fspath
@@ -95,7 +95,16 @@ class Outcomes(ClientBase):
 
     @public
     def import_labels(
-        self, path: PathLike, *, correct: bool = False, encoding: str | None = None
+        self,
+        path: PathLike,
+        *,
+        correct: bool = False,
+        encoding: str | None = None,
+        incremental: bool = False,
+        query: str = "",
+        watermark: str = "",
+        source: Mapping[str, Any] | None = None,
+        full: bool = False,
     ) -> Submission:
         """Submit the labels in a table, like `sluice ledger label`.
 
@@ -104,6 +113,13 @@ class Outcomes(ClientBase):
                 has the columns `request_id`, `label` and optionally `row`.
             correct: Whether to replace earlier labels that differ.
             encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            incremental: Whether to stream a table of any size, and skip what earlier calls have
+                imported. An invalid row then rejects only itself. The next four imply this.
+            query: A SELECT statement or a table name, if `path` is a database.
+            watermark: A column that increases whenever a label is added or changed. Only newer
+                rows are read from a database, and they replace earlier labels.
+            source: Further keys of a project's `source`, such as `{"catalog": "lake"}`.
+            full: Whether to read and submit all rows again.
 
         Raises:
             InvalidInputError: A line is invalid, and nothing was stored. Or some labels are not
@@ -113,6 +129,16 @@ class Outcomes(ClientBase):
         from sluice.services.labels.outcome_files import read_labels
         from sluice.services.labels.outcomes import submit_labels
 
+        if incremental or query or watermark or source or full:
+            from sluice.services.labels.incremental import run
+            from sluice.services.tables.source_options import format_source
+
+            is_name = source and not source.keys().isdisjoint(("catalog", "repo"))
+            keys = format_source(fspath(path) if is_name else _locate(path), source, query)
+            table = run.parse_label_source(keys, encoding)
+            request = run.LabelImport(source=table, watermark=watermark, correct=correct, full=full)
+            with open_target_ledger(self._target, "label") as ledger, blame_file():
+                return run.to_submission(run.import_labels(ledger, request))
         with blame_file():
             labels, doubtful = read_labels(_locate(path), encoding, correct=correct)
         with open_target_ledger(self._target, "label") as ledger:
@@ -143,7 +169,7 @@ class Outcomes(ClientBase):
 
     @public
     def labelled_predictions(self, name: str, revision: str) -> "pd.DataFrame":
-        """Export the predictions that a revision served and that have a label.
+        """Export the predictions that have a label, from a revision's requests and batches.
 
         Args:
             name: The name of the deployment.

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 from sluice.services.installation.target import Target
 
-from sluice_cli.options import with_target_excluding
+from sluice_cli.options import parse_source_options, with_target_excluding
 
 app = typer.Typer(
     help="Submit delayed labels and business events for predictions.", no_args_is_help=True
@@ -39,7 +39,7 @@ CONTRADICTED = 2
 
 @app.command()
 @with_target_excluding("ledger")
-def label(
+def label(  # noqa: PLR0913 - one argument for each option
     target: Target,
     file: Annotated[
         str,
@@ -51,27 +51,74 @@ def label(
     correct: Annotated[
         bool, typer.Option("--correct", help="replace earlier labels that differ")
     ] = False,
+    incremental: Annotated[
+        bool,
+        typer.Option(
+            "--incremental",
+            help="stream a table of any size, and skip what earlier runs have imported; implied by"
+            " the next five options",
+        ),
+    ] = False,
+    query: Annotated[
+        str, typer.Option(metavar="SELECT", help="SELECT or table name, for a database")
+    ] = "",
+    watermark: Annotated[
+        str,
+        typer.Option(
+            metavar="COLUMN",
+            help="time or number that increases whenever a label is added or changed; newer rows"
+            " replace earlier labels",
+        ),
+    ] = "",
+    source: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="KEY=VALUE", help="a key of `source`, such as catalog=lake; may be repeated"
+        ),
+    ] = None,
+    every: Annotated[
+        str | None,
+        typer.Option(metavar="DURATION", help="keep running, and import at this interval: 1h"),
+    ] = None,
+    full: Annotated[bool, typer.Option("--full", help="read and submit all rows again")] = False,
     encoding: EncodingOption = None,
-    exit_code: ExitCodeOption = False,
+    exit_code: Annotated[
+        bool,
+        typer.Option(
+            "--exit-code",
+            help="exit with 2 if a label conflicts with an earlier one, or if its prediction may"
+            " have expired",
+        ),
+    ] = False,
     ledger: LedgerOption = None,
 ) -> None:
     """Submit labels for predictions by request ID. Submitting a label twice is safe.
 
-    The table can be a file, folder, glob pattern or URL, in any format that training reads.
+    The table can be a file, folder, glob pattern or URL, in any format that training reads. With
+    --query, it is a database, such as 'postgresql://reader:$PASSWORD@host/shop'.
 
     Labels are parsed like the model's target column: `yes`, `True`, `1.0` and `1` are the same
     class if they were in training. If a line cannot be parsed, the whole file is rejected. If a
     label is not a class of any revision, only that label is rejected and reported. The exit code is
-    then 1.
+    then 1. An incremental import also rejects only the lines that it cannot parse.
     """
     from sluice.services.labels.file_submission import submit_labels
     from sluice.services.labels.outcome_files import read_labels
 
     from sluice_cli.output import print_text
 
-    labels, doubtful = read_labels(file, encoding, correct=correct)
-    contradicting = submit_labels(target, ledger, print_text, labels, doubtful)
-    raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)
+    if any((incremental, query, watermark, source, full, every is not None)):
+        from sluice.services.labels.incremental import run
+
+        table = run.parse_label_source(parse_source_options(file, source, query), encoding)
+        request = run.LabelImport(source=table, watermark=watermark, correct=correct, full=full)
+        if every is not None:
+            run.import_repeatedly(target, ledger, print_text, request, every)
+        unused = run.import_once(target, ledger, print_text, request)
+    else:
+        labels, doubtful = read_labels(file, encoding, correct=correct)
+        unused = submit_labels(target, ledger, print_text, labels, doubtful)
+    raise typer.Exit(CONTRADICTED if exit_code and unused else 0)
 
 
 @app.command()

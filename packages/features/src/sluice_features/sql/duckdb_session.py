@@ -95,11 +95,12 @@ class DuckDbSession:
             f"SELECT * FROM read_parquet([{paths}], hive_partitioning = false)"
         )
 
-    def read(self, query: exp.Query) -> pa.RecordBatchReader:
+    def read(self, query: exp.Query | str) -> pa.RecordBatchReader:
         """Run a query and stream its rows. Several results can be open at once."""
         cursor = self._open_cursor()
+        text = query if isinstance(query, str) else query.sql("duckdb")
         with self._explain_failure(self._spill):
-            reader = cursor.sql(query.sql("duckdb")).to_arrow_reader(BATCH_ROWS)
+            reader = cursor.sql(text).to_arrow_reader(BATCH_ROWS)
 
         def stream() -> Iterator[pa.RecordBatch]:
             with cursor, self._explain_failure(self._spill):

@@ -18,7 +18,7 @@ from sluice.services.messages.notices import warn
 BATCH = 5_000
 """The number of records per write, so that model servers and the controller can write in
 between."""
-_MAX_SHOWN = 10
+MAX_SHOWN = 10
 """The number of lines that are listed individually. The rest are counted."""
 Show = Callable[[str], None]
 
@@ -30,7 +30,7 @@ def submit_labels(
     labels: Sequence[LocatedRecord[Label]],
     doubtful: Collection[str],
 ) -> int:
-    """Submit the result of `read_labels`, and return the number rejected as conflicting.
+    """Submit the result of `read_labels`, and return how many conflict or may be too late.
 
     Raises:
         LedgerError: Some labels were rejected.
@@ -38,12 +38,14 @@ def submit_labels(
     labels = sorted(labels, key=lambda one: rank_label(one.record.request_id))
     with open_named_ledger(target, url, "label", may_create=True) as opened:
         if not doubtful:
-            return submit_records(target, "labels", show, (labels, opened.take_labels))
+            return submit_records(
+                target, "labels", show, (labels, opened.take_labels), with_late=True
+            )
         sure = [one for one in labels if one.record.request_id not in doubtful]
         others = [one for one in labels if one.record.request_id in doubtful]
         take_answered = partial(opened.take_labels, answered_only=True)
         parts = (sure, opened.take_labels), (others, take_answered)
-        return submit_records(target, "labels", show, *parts)
+        return submit_records(target, "labels", show, *parts, with_late=True)
 
 
 def submit_events(
@@ -63,6 +65,7 @@ def submit_records(
     what: str,
     show: Show,
     *parts: tuple[Sequence[LocatedRecord[Record]], Callable[[Iterable[Record]], BatchResult]],
+    with_late: bool = False,
 ) -> int:
     """Submit records, show a summary, and return the number that conflict with earlier ones.
 
@@ -71,6 +74,7 @@ def submit_records(
         what: The name of the records in messages.
         show: Receives the summary.
         parts: Pairs of records and the function that submits them.
+        with_late: Whether to also count records whose predictions may have expired.
 
     Raises:
         LedgerError: The ledger rejected some records. The message lists their lines.
@@ -97,28 +101,28 @@ def submit_records(
                 )
             raise
         counts.update({name: getattr(taken, name) for name in _COUNTS})
-        contradictions += _format_contradictions(taken.contradictions, batch)
+        contradictions += format_contradictions(taken.contradictions, batch)
         unpredicted += taken.unpredicted
         retention_days = taken.retention_days or retention_days
         refused += ((batch[one.index].location, one) for one in taken.refused)
-    show(_format_summary(target, what, counts, contradictions))
+    show(format_summary(target, what, counts, contradictions))
     warn_about_classes(unpredicted)
     ids = [one.record.request_id for records, _ in parts for one in records]
     if ids and counts["unanswered"] == len(ids):
-        _warn_about_ids(what, ids)
+        warn_about_ids(what, ids)
     if retention_days:
         warn(explain_expiry(what, retention_days))
     if refused:
         raise LedgerError(_format_refusals(what, refused), code="RecordsRejected")
-    return counts["contradicting"]
+    return counts["contradicting"] + (counts["unanswered"] if with_late and retention_days else 0)
 
 
-_COUNTS = ("new", "unanswered", "corrected", "contradicting", "erased")
+_COUNTS = ("new", "unanswered", "corrected", "contradicting", "erased", "unsampled")
 
 
 def warn_about_classes(unpredicted: Iterable[str]) -> None:
     """Warn about labels that are not among the classes that models have predicted."""
-    if shown := ", ".join(map(repr, list(dict.fromkeys(unpredicted))[:_MAX_SHOWN])):
+    if shown := ", ".join(map(repr, list(dict.fromkeys(unpredicted))[:MAX_SHOWN])):
         warn(
             Text(
                 "no model has predicted {} recently, so these labels count as errors; if they are"
@@ -129,7 +133,7 @@ def warn_about_classes(unpredicted: Iterable[str]) -> None:
         )
 
 
-def _warn_about_ids(what: str, ids: Sequence[str]) -> None:
+def warn_about_ids(what: str, ids: Sequence[str]) -> None:
     """Warn that no request ID matches a prediction, which is usually a mistake."""
     cut = (
         "; spreadsheets remove leading zeros, so if your IDs have any, import that column as text"
@@ -146,7 +150,7 @@ def _format_new(counts: Counter[str], what: str) -> str:
     return f"{counts['new']} new {what.removesuffix('s') if counts['new'] == 1 else what}"
 
 
-def _format_summary(
+def format_summary(
     target: Target, what: str, counts: Counter[str], contradictions: Sequence[str]
 ) -> str:
     """Summarize the counts of a submission in one line, starting like `2 new labels`."""
@@ -164,6 +168,8 @@ def _format_summary(
         )
     if counts["erased"]:
         parts.append(f"{counts['erased']} ignored for erased requests")
+    if counts["unsampled"]:
+        parts.append(f"{counts['unsampled']} outside the sample")
     if count := counts["contradicting"]:
         one = count == 1
         verb = (
@@ -171,7 +177,7 @@ def _format_summary(
             if one
             else "conflict with earlier ones and were"
         )
-        shown = contradictions[:_MAX_SHOWN]
+        shown = contradictions[:MAX_SHOWN]
         more = f"; and {count - len(shown)} more" if count > len(shown) else ""
         parts.append(f"{count} {verb} rejected: {'; '.join(shown)}{more}")
         if what == "labels":
@@ -179,7 +185,7 @@ def _format_summary(
     return join_texts("; ", parts)
 
 
-def _format_contradictions(
+def format_contradictions(
     contradictions: Iterable[Contradiction], records: Iterable[LocatedRecord[Record]]
 ) -> Iterator[str]:
     """Yield texts like `r0 was 0, now 1 (line 2)`. The line is omitted if it is ambiguous."""
@@ -196,7 +202,7 @@ def _format_contradictions(
 
 
 def _format_refusals(what: str, refused: Sequence[tuple[str, Refusal]]) -> str:
-    lines = [f"{location}: {one.reason}" for location, one in refused[:_MAX_SHOWN]]
-    if more := len(refused) - _MAX_SHOWN:
+    lines = [f"{location}: {one.reason}" for location, one in refused[:MAX_SHOWN]]
+    if more := len(refused) - MAX_SHOWN:
         lines += [f"and {more} more"] if more > 0 else []
     return "\n".join((*lines, f"these {what} were rejected; all others in the file were accepted"))

@@ -4,17 +4,20 @@ import json
 from collections.abc import Sequence
 
 import pandas as pd
+from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import LabelledAnswer, ReviewRow
 
 
 def read_labelled(ledger: Ledger, deployment: str, revision: str) -> pd.DataFrame:
-    """Return all labelled predictions of a revision, in the order in which they were labelled."""
-    rows, cursor, has_more = list[LabelledAnswer](), 0, True
-    while has_more:
-        page = ledger.read_labelled(deployment, revision, cursor)
-        rows += page.answers
-        cursor, has_more = page.cursor, page.has_more
+    """Return a revision's labelled predictions, first of requests and then of batches."""
+    rows = list[LabelledAnswer]()
+    for name in (revision, name_batch_revision(revision)):
+        cursor, has_more = 0, True
+        while has_more:
+            page = ledger.read_labelled(deployment, name, cursor)
+            rows += page.answers
+            cursor, has_more = page.cursor, page.has_more
     selected = pd.Series([row.is_selected for row in rows], dtype=bool)
     return _build_frame(rows).assign(selected=selected)
 

@@ -61,7 +61,7 @@ def read_labels(
     """
     lines = _read_label_lines(file, encoding)
     doubtful = _check_long_ids(lines, "request_id")
-    labels = [LocatedRecord(line.location, _parse_label(line, correct=correct)) for line in lines]
+    labels = [LocatedRecord(line.location, parse_label(line, correct=correct)) for line in lines]
     labels = _drop_summary(labels)
     _check_row_numbers(labels, has_rows=any(line.cells["row"] for line in lines))
     if correct:
@@ -108,7 +108,8 @@ def _is_of_batch(line: TableRow) -> bool:
     return BATCH_REQUEST_ID.fullmatch(line.cells["request_id"]) is not None
 
 
-def _parse_label(line: TableRow, *, correct: bool) -> Label:
+def parse_label(line: TableRow, *, correct: bool) -> Label:
+    """Return the label of a row, or raise `LedgerError` if its ID or row index is invalid."""
     return Label(
         request_id=_parse_id(line, "request_id"),
         row=_parse_row(line),

@@ -235,6 +235,7 @@ class _Totals(Generic[Record]):
             corrected=sum(one.corrected for one in results),
             unmatched=sum(one.unanswered for one in results),
             erased=erased,
+            unsampled=sum(one.unsampled for one in results),
         )
 
 

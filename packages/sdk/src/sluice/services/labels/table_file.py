@@ -137,7 +137,7 @@ def _check_encoding(encoding: str | None) -> None:
 def _refuse_size(path: str | Path) -> LedgerError:
     return LedgerError(
         f"{path}: the file is larger than {MAX_BYTES >> 20} MiB",
-        hint="split it into several files",
+        hint=Text("split it into several files, or stream labels with {--incremental}"),
         code="FileTooLarge",
     )
 

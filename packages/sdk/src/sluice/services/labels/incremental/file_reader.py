@@ -1,0 +1,75 @@
+"""Reads the files of a folder or a lake table that are new since the last run."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sluice_components.environment import digest_json
+from sluice_components.errors import SourceError
+from sluice_components.ingest.open_source import watch_files
+from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.project.source import Source
+from sluice_components.table.batches import iter_batches
+from sluice_components.table.file import TableFile
+from sluice_components.table.lake_file import LakeFile
+from sluice_components.table.read import find_columns
+
+from sluice.services.labels.incremental.columns import ColumnMatcher
+from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
+from sluice.services.labels.incremental.staging import Changes, StagedRows
+
+
+def read_files(
+    source: Source, columns: ColumnMatcher, before: list[Part], staged: StagedRows
+) -> Changes:
+    """Stage the new files, and the known ones that may have newer versions of their labels.
+
+    Raises:
+        SourceError: The table is unavailable or corrupt.
+        LedgerError: A file has other columns.
+    """
+    known = {one.key: one for one in before if one.sent == POSITIONS}
+    watermark, older = max((one.rank for one in before), default=NO_RANK), 0
+
+    def read() -> Iterator[pa.Table]:
+        nonlocal older
+        oldest = -NO_RANK
+        for at in (at for at, key in enumerate(keys) if key not in known):
+            for table in filter(len, _read_file(files[at], source, columns, at)):
+                oldest = min(oldest, pc.min(table["rank"]).as_py())
+                older += pc.sum(pc.less(table["rank"], watermark)).as_py()
+                yield table
+        for at, key in enumerate(keys):
+            if key in known and known[key].rank > oldest:
+                yield from _read_file(files[at], source, columns, at)
+
+    with keep_snapshots(), watch_files(Path(), source) as files:
+        keys = list(map(_identify, files))
+        staged.fill(read())
+    unchanged = known.keys() & keys
+    replaced = [one for one in before if one.key not in unchanged]
+    found = staged.summarize(replaced)
+    parts = [
+        known.get(key) or found.get(at, Part()).model_copy(update={"key": key})
+        for at, key in enumerate(keys)
+    ]
+    return Changes(parts=parts, behind=max(older - sum(one.rows for one in replaced), 0))
+
+
+def _identify(file: TableFile) -> str:
+    if isinstance(file, LakeFile) or not file.modified:
+        return file.digest()[-16:]
+    return digest_json([file.name, file.size, file.modified])[-16:]
+
+
+def _read_file(
+    file: TableFile, source: Source, columns: ColumnMatcher, part: int
+) -> Iterator[pa.Table]:
+    try:
+        names = columns.match(file.name, find_columns(file, source))
+        for batch in iter_batches([file], source, names):
+            yield columns.convert(file.name, batch.table, pa.repeat(part, len(batch.table)))
+    except SourceError as error:
+        if error.code != "NoRows":  # a day without labels is normal
+            raise

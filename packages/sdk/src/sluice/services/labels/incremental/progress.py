@@ -1,0 +1,62 @@
+"""What an import has submitted. The ledger stores it, so it is restored with the labels."""
+
+from typing import Final
+
+from pydantic import BaseModel
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind, MonitoringStore
+from sluice_ledger.own_documents import parse_document
+
+POSITIONS: Final = 1 << 32
+"""A hash of its request ID gives each row a position below this. Rows are sent in that order."""
+NO_RANK: Final = -1e300
+"""The rank of a row without a watermark, which is older than all others."""
+
+
+class Part(BaseModel):
+    """A file of a table, or the rows of a query within a range of watermarks."""
+
+    key: str = ""
+    """Identifies the file, or is the range's last watermark as text."""
+    rows: int = 0
+    rank: float = NO_RANK
+    """The highest watermark, as a number."""
+    checksum: int = 0
+    """The sum of the rows' hashes."""
+    sent: int = POSITIONS
+    """The ledger has acknowledged all rows before this position."""
+
+
+class Progress(BaseModel):
+    """The parts of a source, as the last run has seen them."""
+
+    columns: dict[str, str] = {}
+    """The source's name for each column that is used."""
+    parts: list[Part] = []
+
+
+class ProgressStore:
+    """Loads and saves the progress of one import."""
+
+    def __init__(self, ledger: MonitoringStore, name: str) -> None:
+        self._ledger = ledger
+        self._key = DocumentKey(kind=DocumentKind.LABEL_IMPORT, deployment=NO_DEPLOYMENT, name=name)
+        found = ledger.get_document(self._key)
+        self._version = found.version if found else 0
+        self.is_new = found is None
+        self.loaded = parse_document(Progress, found.body if found else None)
+
+    def save(self, progress: Progress) -> None:
+        """Replace the stored progress.
+
+        Raises:
+            LedgerError: Another run has changed it, and may have read newer labels.
+        """
+        body = progress.model_dump_json(exclude_defaults=True)
+        if (version := self._ledger.put_document(self._key, body, self._version)) is None:
+            raise LedgerError(
+                "another process is importing the same labels, so this one has stopped",
+                hint="schedule the import in only one place",
+                code="ConcurrentImport",
+            )
+        self._version = version

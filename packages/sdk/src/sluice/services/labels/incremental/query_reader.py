@@ -1,0 +1,115 @@
+"""Reads the rows of a query that are new since the last run.
+
+The database counts the rows in each earlier range of watermarks. If a range has grown, rows have
+arrived behind the watermark. It is read again with all later ranges, which may have newer versions
+of the same labels.
+"""
+# ruff: noqa: S608 - the query is the user's own, and watermarks are numbers or times
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Final
+
+import pyarrow as pa
+from sluice_components.credentials import strip_login
+from sluice_components.ingest.database import create_engine, expand_query, iter_query
+from sluice_components.project.source import Source
+from sluice_ledger.label_parser import parse_number
+
+from sluice.services.labels.incremental.columns import ColumnMatcher
+from sluice.services.labels.incremental.progress import POSITIONS, Part
+from sluice.services.labels.incremental.staging import Changes, StagedRows
+
+OVERLAP_ROWS: Final = 10_000
+"""The newest known rows are read again with any new ones. Most late commits are among them, and a
+count misses a late row if an update has moved another row out of its range."""
+MAX_RANGES: Final = 48
+
+
+def read_query(
+    source: Source, columns: ColumnMatcher, before: list[Part], staged: StagedRows
+) -> Changes:
+    """Stage the rows that may have changed.
+
+    Raises:
+        SourceError: The database is unavailable, or rejects the login or the query.
+        LedgerError: The result has other columns.
+    """
+    ranges = _merge_ranges([one for one in before if one.key])
+    query, end = _RangeQuery(source, columns, ranges), len(ranges)
+    counts = query.count() if ranges else Counter[int]()
+    first = _find_first(ranges, counts)
+    parts = [one.model_copy(update={"rows": counts[at]}) for at, one in enumerate(ranges)]
+    if ranges and first == end:
+        return Changes(parts=parts)
+    staged.fill(query.read(first))
+    staged.split_newest(end, OVERLAP_ROWS)
+    found = staged.summarize(ranges or before)
+    for at in range(first, end):
+        parts[at] = found.get(at, Part()).model_copy(update={"key": ranges[at].key})
+    for part in (one for at, one in found.items() if at >= end):
+        part.key = staged.find_watermark(part.rank)
+        parts.append(part)
+    behind = sum(max(new.rows - old.rows, 0) for old, new in zip(ranges, parts, strict=False))
+    return Changes(parts=parts, behind=behind)
+
+
+def _find_first(ranges: list[Part], counts: Counter[int]) -> int:
+    """Return the first range to read."""
+    first = len(ranges)
+    if counts[first]:
+        first -= 1
+        while first and sum(one.rows for one in ranges[first - 1 :]) <= OVERLAP_ROWS:
+            first -= 1
+    due = (at for at, one in enumerate(ranges) if counts[at] > one.rows or one.sent < POSITIONS)
+    return min(first, next(due, first))
+
+
+def _merge_ranges(ranges: list[Part]) -> list[Part]:
+    """Join the smallest neighbours in the older half, to limit the length of the query."""
+    while len(ranges) > MAX_RANGES:
+        at = min(range(MAX_RANGES // 2), key=lambda at: ranges[at].rows + ranges[at + 1].rows)
+        older, newer = ranges.pop(at), ranges[at]
+        newer.rows += older.rows
+        newer.checksum += older.checksum
+        newer.sent = min(newer.sent, older.sent)
+    return ranges
+
+
+class _RangeQuery:
+    def __init__(self, source: Source, columns: ColumnMatcher, ranges: list[Part]) -> None:
+        assert source.query
+        self._address, self._title, self._columns = source.path, strip_login(source.path), columns
+        dialect = create_engine(self._address, self._title).dialect
+        self._from = f"FROM (\n{expand_query(source.query, dialect)}\n) labels"
+        quote = dialect.identifier_preparer.quote
+        mark, label = (
+            f"labels.{quote(columns.names.get(one, one))}" for one in ("watermark", "label")
+        )
+        self._has_outcome = f"{mark} IS NOT NULL OR {label} IS NOT NULL"
+        self._after = [f"{mark} > {_quote(one.key)}" for one in ranges]
+        cases = [f"WHEN {test} THEN {at}" for at, test in enumerate(self._after, 1)]
+        self._part = f"CASE {' '.join(reversed(cases))} ELSE 0 END" if cases else "0"
+
+    def count(self) -> Counter[int]:
+        query = (
+            f"SELECT part, COUNT(*) AS total FROM (SELECT {self._part} AS part {self._from}"
+            f" WHERE {self._has_outcome}) parts GROUP BY part"
+        )
+        rows = (row.values() for one in iter_query(self._address, query) for row in one.to_pylist())
+        return Counter({int(part): int(total) for part, total in rows})
+
+    def read(self, first: int) -> Iterator[pa.Table]:
+        where = f" WHERE {self._after[first - 1]}" if first else ""
+        query = f"SELECT {self._part} AS sluice_part, labels.* {self._from}{where}"
+        with closing(iter_query(self._address, query)) as tables:
+            for table in tables:
+                self._columns.match(self._title, table.column_names[1:])
+                yield self._columns.convert(self._title, table, table[0].cast(pa.int64()))
+
+
+def _quote(watermark: str) -> str:
+    if parse_number(watermark) is not None:
+        return watermark
+    return "'{}'".format(watermark.replace("'", "").replace("\\", ""))

@@ -1,0 +1,189 @@
+"""Runs an import once or at an interval, and reports the result."""
+
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from time import sleep
+from typing import NoReturn
+
+from sluice_base.text import Text, join_texts
+from sluice_client import Submission
+from sluice_components.credentials import strip_login
+from sluice_components.environment import digest_json
+from sluice_components.ingest.source_kind import find_kind
+from sluice_components.ingest.stores import is_in_store
+from sluice_components.project.source import Source, SourceKind
+from sluice_core.text import format_count
+from sluice_ledger.batch import explain_expiry
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.label_health import report_import
+
+from sluice.errors import InvalidInputError
+from sluice.services.features.arguments import parse_length
+from sluice.services.installation.ledger_access import open_named_ledger
+from sluice.services.installation.target import Target
+from sluice.services.labels.file_submission import (
+    Show,
+    format_summary,
+    warn_about_classes,
+    warn_about_ids,
+)
+from sluice.services.labels.incremental.columns import ColumnMatcher
+from sluice.services.labels.incremental.file_reader import read_files
+from sluice.services.labels.incremental.progress import Progress, ProgressStore
+from sluice.services.labels.incremental.query_reader import read_query
+from sluice.services.labels.incremental.sender import ImportReport, send_labels
+from sluice.services.labels.incremental.staging import stage_rows
+from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.notices import warn
+from sluice.services.project import parse_source
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelImport:
+    """Where labels are, and how to read them."""
+
+    source: Source
+    watermark: str = ""
+    """The column that increases whenever a label is added or changed. It implies `correct`."""
+    correct: bool = False
+    full: bool = False
+    """Whether to ignore the progress of earlier runs."""
+
+
+def parse_label_source(keys: Mapping[str, str], encoding: str | None) -> Source:
+    """Return a source that does not depend on the working directory, and in which `NA` is a value.
+
+    Raises:
+        ProjectError: A key is invalid, or the address has a literal password.
+    """
+    source = parse_source(
+        {"missing": "[]", **keys, **({"encoding": encoding} if encoding else {})}, Path()
+    )
+    path = str(Path(source.path).resolve()) if source.is_local else source.path
+    return source.model_copy(update={"path": path})
+
+
+def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
+    """Submit the labels that are new or changed, and warn about those that may not count.
+
+    Raises:
+        SourceError: The source is unavailable or invalid, and nothing was submitted.
+        LedgerError: The source has other columns, or the ledger is unavailable.
+    """
+    address = strip_login(request.source.path)
+    place = digest_json(address)[-16:]
+    name = place + digest_json([request.source.title, request.watermark, request.correct])[-16:]
+    store = ProgressStore(ledger, name)
+    try:
+        report = _run(ledger, request, store)
+    except KNOWN_ERRORS as error:
+        code = getattr(error, "code", type(error).__name__)  # its message may quote data
+        if not store.is_new and code != "ConcurrentImport":
+            problem = f"The import of labels from {address} failed with {code}. See its log"
+            with suppress(LedgerError):
+                report_import(ledger, name, problem, time.time())
+        raise
+    # A new import from the same address is usually the corrected form of a failed one.
+    report_import(ledger, place if store.is_new else name, "", time.time())
+    _warn_about(report)
+    return report
+
+
+def _run(ledger: Ledger, request: LabelImport, store: ProgressStore) -> ImportReport:
+    source, before = request.source, Progress() if request.full else store.loaded
+    is_remote_file = not source.is_local and is_in_store(source.path)
+    is_query = source.query and find_kind(Path(), source) is SourceKind.DATABASE
+    read = read_query if is_query and not is_remote_file else read_files
+    columns = ColumnMatcher(request.watermark, before.columns)
+    with stage_rows() as staged:
+        changes = read(source, columns, before.parts, staged)
+        if not before.parts and "row" in columns.names and staged.is_one_based():
+            raise LedgerError(
+                f"{strip_login(source.path)}: `row` starts at 1, but it is zero-based",
+                hint="number the rows from 0 (nothing was submitted)",
+                code="OneBasedRowIndex",
+            )
+        progress = Progress(columns=columns.names, parts=changes.parts)
+        correct = request.correct or bool(request.watermark)
+        report = send_labels(ledger, staged, progress, store, correct=correct)
+    report.counts["behind"] = changes.behind
+    return report
+
+
+def _warn_about(report: ImportReport) -> None:
+    counts = report.counts
+    warn_about_classes(report.unpredicted)
+    if counts["empty"]:
+        warn(f"skipped {format_count(counts['empty'], 'row')} without a request_id or a label")
+    if counts["behind"]:
+        warn(f"imported {format_count(counts['behind'], 'row')} that arrived behind the watermark")
+    if report.retention_days:
+        warn(explain_expiry("labels", report.retention_days))
+    elif counts["unanswered"] == counts["new"] > 0 == counts["known"] + counts["unsampled"]:
+        warn_about_ids("labels", [report.first_id])
+
+
+def require_accepted(report: ImportReport) -> None:
+    """Raise `InvalidInputError` if any label was invalid."""
+    if count := report.counts["rejected"]:
+        title = f"rejected {format_count(count, 'label')}, and imported all others:"
+        advice = Text("correct them in the source, and raise their watermark or run with {--full}")
+        raise InvalidInputError(
+            join_texts("\n", [title, *report.rejections, advice]), code="RecordsRejected"
+        )
+
+
+def to_submission(report: ImportReport) -> Submission:
+    """Return the result for the Python API.
+
+    Raises:
+        InvalidInputError: Some labels are invalid, or conflict with earlier ones.
+    """
+    require_accepted(report)
+    counts = report.counts
+    if count := counts["contradicting"]:
+        raise InvalidInputError(
+            f"rejected {format_count(count, 'conflicting label')}, and imported all others:"
+            f" {'; '.join(report.contradictions)}",
+            hint="pass `correct=True` to replace earlier labels",
+            code="ConflictingLabels",
+        )
+    same = {name: counts[name] for name in ("new", "corrected", "erased", "unsampled")}
+    return Submission(duplicate=counts["known"], unmatched=counts["unanswered"], **same)
+
+
+def import_once(target: Target, url: str | None, show: Show, request: LabelImport) -> int:
+    """Import for a command, and return the number of labels that conflict or may be too late."""
+    with open_named_ledger(target, url, "label", may_create=True) as ledger:
+        report = import_labels(ledger, request)
+    show(format_summary(target, "labels", report.counts, report.contradictions))
+    require_accepted(report)
+    return report.counts["contradicting"] + report.counts["unanswered"] * bool(
+        report.retention_days
+    )
+
+
+def import_repeatedly(
+    target: Target, url: str | None, show: Show, request: LabelImport, every: str
+) -> NoReturn:
+    """Start an import at every interval. A failed one causes a warning.
+
+    Raises:
+        InvalidInputError: The interval is invalid.
+    """
+    if (seconds := parse_length(every) / 1e6) <= 0 or request.full:
+        raise InvalidInputError(
+            Text("--every needs a duration of at least 1s, and cannot be combined with {--full}"),
+            code="ConflictingArguments",
+        )
+    while True:
+        began = time.monotonic()
+        try:
+            import_once(target, url, show, request)
+        except KNOWN_ERRORS as error:
+            warn(format_error(error))
+        sleep(max(began + seconds - time.monotonic(), 0))

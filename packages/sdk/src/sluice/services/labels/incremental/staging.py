@@ -1,0 +1,108 @@
+"""Holds the rows of a run on disk, so that the source is released before the first submission."""
+# ruff: noqa: S608 - only numbers are interpolated
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+
+import pyarrow as pa
+from sluice_features.errors import FeatureError
+from sluice_features.sql.duckdb_session import DuckDbSession
+from sluice_ledger.errors import LedgerError
+
+from sluice.services.labels.incremental.columns import SCHEMA
+from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
+
+_MEMORY_BYTES: Final = 256 << 20
+_SURE_ROWS: Final = 100
+"""This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Changes:
+    """What a reader has found."""
+
+    parts: list[Part]
+    """All parts of the source. The column `part` of a staged row is an index into this list."""
+    behind: int = 0
+    """The rows that have appeared with a watermark from before the last run's."""
+
+
+class StagedRows:
+    """The rows that a run has read."""
+
+    def __init__(self, session: DuckDbSession) -> None:
+        self._session, self._part = session, "part"
+
+    def fill(self, tables: Iterable[pa.Table]) -> None:
+        """Store all rows, which have the columns of `SCHEMA`."""
+        batches = (batch for table in tables for batch in table.to_batches())
+        self._session.add_batches("staged", pa.RecordBatchReader.from_batches(SCHEMA, batches))
+
+    def split_newest(self, part: int, rows: int) -> None:
+        """Move up to this many of the last part's newest rows to another. Ties stay together."""
+        query = f"SELECT rank FROM staged WHERE part = {part} ORDER BY rank DESC LIMIT {rows + 1}"
+        ranks = [rank for (rank,) in self._select(query)]
+        if len(ranks) > rows and ranks[-1] > NO_RANK:
+            self._part = f"part + CAST(part = {part} AND rank > {_quote(ranks[-1])} AS INT)"
+
+    def summarize(self, before: Iterable[Part]) -> Mapping[int, Part]:
+        """Return the parts that have rows. One that equals an earlier part keeps its position."""
+        sent = {one.checksum: one.sent for one in before}
+        found = self._select(
+            f"SELECT {self._part}, COUNT(*), MAX(rank),"
+            ' SUM(HASH(request_id, "row", label, subject, rank)) FROM staged GROUP BY 1 ORDER BY 1'
+        )
+        return {
+            number: Part(rows=rows, rank=rank, checksum=int(total), sent=sent.get(int(total), 0))
+            for number, rows, rank, total in found
+        }
+
+    def find_watermark(self, rank: float) -> str:
+        """Return the text of a watermark."""
+        ((text,),) = self._select(f"SELECT MAX(watermark) FROM staged WHERE rank = {_quote(rank)}")
+        return str(text)
+
+    def is_one_based(self) -> bool:
+        """Return whether the rows of each request are evidently numbered from 1."""
+        ((first, second),) = self._select(
+            """SELECT COUNT_IF("row" = ''), COUNT_IF("row" = '1') FROM staged"""
+        )
+        return not first and (second or 0) >= _SURE_ROWS
+
+    def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
+        """Yield the position, ID, row, rank, part, label and subject of the rows from a position.
+
+        Gates decide during an import, so the order is random. The versions of one label are
+        adjacent, with the newest first.
+        """
+        return self._select(
+            f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", rank,'
+            f" {self._part}, label, subject FROM staged WHERE place >= {start}"
+            " ORDER BY 1, 2, 3, 4 DESC"
+        )
+
+    def _select(self, query: str) -> Iterator[tuple[Any, ...]]:
+        for batch in self._session.read(query):
+            columns = (one.to_numpy(zero_copy_only=False).tolist() for one in batch.columns)
+            yield from zip(*columns, strict=True)
+
+
+@contextmanager
+def stage_rows() -> Iterator[StagedRows]:
+    """Provide temporary storage.
+
+    Raises:
+        LedgerError: The temporary directory is full or unusable.
+    """
+    try:
+        with closing(DuckDbSession(memory=_MEMORY_BYTES)) as session:
+            yield StagedRows(session)
+    except FeatureError as error:
+        hint = "set TMPDIR to a folder with more free space, or select fewer rows"
+        raise LedgerError(error.problem, hint=hint, code=error.code) from None
+
+
+def _quote(rank: float) -> str:
+    return f"CAST('{rank!r}' AS DOUBLE)"

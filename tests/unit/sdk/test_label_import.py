@@ -1,0 +1,236 @@
+"""Incremental imports from a database, a folder and a Delta table into a real ledger."""
+
+import sqlite3
+import time
+from contextlib import closing
+
+import pyarrow as pa
+import pytest
+import sluice
+from deltalake import DeltaTable, write_deltalake
+from sluice import SluiceWarning, Submission
+from sluice.services.labels.incremental import query_reader, run, sender
+from sluice_cli.commands.ledger import app
+from sluice_ledger.errors import StoreError
+from sluice_ledger.records import Target
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.label_sync import LabelSync
+from support.ledger.rows import answered
+from typer.testing import CliRunner
+
+pytestmark = pytest.mark.filterwarnings("error::sluice.SluiceWarning")
+
+
+class Site:
+    """A ledger with predictions for r0 to r39, and a warehouse."""
+
+    def __init__(self, folder, ledger):
+        self.folder, self.ledger, self.client = folder, ledger, sluice.Client(home=folder)
+        self.path = folder / "warehouse.db"
+        self.execute('CREATE TABLE outcome (request_id, label, "Changed At")')
+
+    def execute(self, statement):
+        with closing(sqlite3.connect(self.path)) as connection:
+            connection.executescript(statement)
+
+    def add(self, *rows):
+        with closing(sqlite3.connect(self.path)) as connection, connection:
+            connection.executemany("INSERT INTO outcome VALUES (?, ?, ?)", rows)
+
+    def load(self, **options):
+        options = {"query": "outcome", "watermark": "changed_at"} | options
+        return self.client.import_labels(self.path, **options)
+
+    def fail(self, code, **options):
+        with pytest.raises(sluice.SluiceError) as caught:
+            self.load(**options)
+        assert caught.value.code == code
+        return str(caught.value)
+
+    @property
+    def labels(self):
+        found = self.ledger.read_labelled("churn", "churn-a", 0).answers
+        return {round(one.confidence * 100): int(one.label) for one in found}
+
+    @property
+    def problems(self):
+        return [one.reason for one in LabelSync().sync(self.ledger, ("", "churn"), None)]
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 2)
+    monkeypatch.setattr(query_reader, "MAX_RANGES", 4)
+    monkeypatch.setattr(sender, "BATCH", 10)
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        ledger.declare_targets([Target(deployment="churn", revision="churn-a", classes=("0", "1"))])
+        ledger.append_predictions(
+            answered(f"r{n}", confidence=n / 100, subject=f"user{n}") for n in range(40)
+        )
+        yield Site(tmp_path, ledger)
+
+
+@pytest.mark.parametrize(
+    "mark", [int, "2026-03-{:02}".format, "2026-03-01T12:{:02}:00+02:00".format]
+)
+def test_each_run_submits_only_new_rows_and_corrections(site, mark):
+    assert site.load() == Submission()
+    site.add(("r0", 0, mark(10)), ("r0", 1, mark(9)), ("r1", 1, None), ("r2", "yes", mark(11)))
+    assert (site.load(), site.load()) == (Submission(new=3), Submission())
+    site.add(("r1", 0, mark(12)), ("r3", 1.0, mark(12)))
+    assert site.load() == Submission(new=1, corrected=1)
+    assert site.load(full=True) == Submission(duplicate=4)
+    assert site.labels == {0: 0, 1: 0, 2: 1, 3: 1}
+
+
+def test_rows_behind_the_watermark_are_imported_but_replace_no_newer_label(site):
+    for day in range(7):
+        site.add((f"r{day}", 1, day))
+        assert site.load() == Submission(new=1)
+    site.add(("r9", 0, 1), ("r5", 0, 1), ("r8", 0, 6))
+    with pytest.warns(SluiceWarning, match="3 rows that arrived behind"):
+        site.load()
+    assert site.labels == dict.fromkeys(range(7), 1) | {8: 0, 9: 0}
+
+
+def test_a_late_commit_is_found_although_an_update_keeps_the_count_equal(site):
+    site.add(*((f"r{n}", 1, n) for n in range(9)))
+    site.load()
+    site.execute("""UPDATE outcome SET label = 0, "Changed At" = 20 WHERE request_id = 'r7'""")
+    site.add(("r9", 0, 7))
+    assert site.load() == Submission(new=1, corrected=1, duplicate=1)
+
+
+def test_rows_that_wait_for_their_outcome_are_not_behind_the_watermark(site):
+    site.add(("r0", 1, 1), ("r1", None, None))
+    assert site.load() == Submission(new=1)
+    site.add(("r2", None, None))
+    assert site.load() == Submission()
+
+
+def test_without_a_watermark_a_changed_label_needs_the_option_to_correct(site):
+    site.add(("r0", 1, None))
+    assert (site.load(watermark=""), site.load(watermark="")) == (Submission(new=1), Submission())
+    site.execute("UPDATE outcome SET label = 0")
+    assert "r0 was 1, now 0" in site.fail("ConflictingLabels", watermark="")
+    assert site.load(watermark="", correct=True).corrected == 1
+
+
+def test_an_interrupted_import_resumes_with_its_last_batch_and_any_newer_rows(site, monkeypatch):
+    site.add(*((f"r{n}", 1, n) for n in range(35)))
+    take = SqliteLedger.take_labels
+
+    def lose_response(ledger, labels):
+        result = take(ledger, labels)
+        if len(site.labels) == 20:
+            raise StoreError("the connection was lost", code="DatabaseFailed")
+        return result
+
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", lose_response)
+        site.fail("DatabaseFailed")
+    site.add(*((f"r{n}", 1, n) for n in range(35, 40)))
+    assert (site.load(), len(site.labels)) == (Submission(new=20, duplicate=10), 40)
+
+
+def test_a_run_stops_if_another_has_imported_newer_labels(site, monkeypatch):
+    def overtake(*args, **options):
+        monkeypatch.setattr(run, "send_labels", sender.send_labels)
+        site.add(("r0", 0, 2))
+        site.load()
+        return sender.send_labels(*args, **options)
+
+    site.add(("r0", 1, 1))
+    monkeypatch.setattr(run, "send_labels", overtake)
+    site.fail("ConcurrentImport")
+    assert site.labels == {0: 0}
+
+
+def test_unusable_rows_are_reported_and_block_no_others(site):
+    site.add(("r0", 1, 1), ("r1", "NA", 1), ("r2", 0, 1), ("r2", 1, 1), (1.5e20, 1, 1))
+    site.add(("r3", None, 1), (None, 1, 1))
+    with pytest.warns(SluiceWarning, match="skipped 2 rows"):
+        message = site.fail("RecordsRejected")
+    assert all(part in message for part in ("3 labels", "'NA'", "neither is newer", "rounded"))
+    site.ledger.erase_subjects(["user4"])
+    site.add(("r1", 0, 2), ("r4", 1, 2))
+    assert (site.load(), site.labels) == (Submission(new=1, erased=1), {0: 1, 1: 0})
+
+
+@pytest.mark.parametrize(
+    ("columns", "code"),
+    [
+        ("request_id AS id, label, 1 AS changed_at", "MissingColumn"),
+        ("request_id, label", "MissingColumn"),
+        ("*, 0 AS label", "DuplicateColumn"),
+        ("request_id, label, '03/01/2026' AS changed_at", "InvalidWatermark"),
+        ("*, 1 AS row", "OneBasedRowIndex"),
+        ("absent", "QueryFailed"),
+    ],
+)
+def test_a_query_with_other_columns_submits_nothing(site, columns, code):
+    site.add(*((f"r{n}", 1, n) for n in range(100)))
+    before = site.ledger.last_arrival()
+    site.fail(code, query=f"SELECT {columns} FROM outcome -- all")
+    assert (site.ledger.last_arrival(), site.problems) == (before, [])
+
+
+def test_labels_outside_the_sample_are_counted_and_are_not_unmatched(site):
+    (site.folder / "archive.json").write_text('{"location": "archive", "sample_rate": 0.1}')
+    site.ledger.append_predictions(answered(f"s{n}", confidence=n / 100) for n in range(100))
+    site.add(*((f"s{n}", 1, n) for n in range(100)))
+    result, kept = site.load(), len(site.labels)
+    assert 0 < kept < 30
+    assert result == Submission(new=kept, unsampled=100 - kept)
+
+
+def test_an_import_that_stops_working_causes_a_condition_until_it_is_fixed(site):
+    site.add(("r0", 1, 1))
+    site.load()
+    site.add(("r1", 1, 2))
+    site.execute("ALTER TABLE outcome ADD row DEFAULT 0")
+    site.fail("LabelColumnsChanged")
+    assert site.problems == ["ImportFailed"]
+    assert (site.load(full=True).new, site.problems) == (1, [])
+
+
+def test_a_delta_table_gives_appended_updated_and_late_rows(site):
+    def append(ids, label, day):
+        rows = [{"request_id": one, "label": label, "changed_at": day} for one in ids]
+        write_deltalake(site.path, pa.Table.from_pylist(rows), mode="append")
+        return site.load(query="")
+
+    site.path = site.folder / "lake"
+    assert append(["r0", "r1"], 1, 1) == Submission(new=2)
+    assert append(["r0", "r2"], 0, 2) == Submission(new=1, corrected=1)
+    DeltaTable(site.path).update({"label": "0"}, predicate="request_id = 'r1'")
+    assert site.load(query="") == Submission(corrected=1)
+    with pytest.warns(SluiceWarning, match="1 row that arrived behind"):
+        assert append(["r3"], 1, 0) == Submission(new=1)
+    DeltaTable(site.path).optimize.compact()
+    assert (site.load(query=""), site.labels) == (Submission(duplicate=4), {0: 0, 1: 0, 2: 0, 3: 1})
+
+
+def test_a_schedule_reads_new_files_and_continues_after_a_failure(site, monkeypatch):
+    days, texts = site.folder / "days", ["r1,0\n", "", "r0,1\n"]
+
+    def next_day(_seconds):
+        days.mkdir(exist_ok=True)
+        (days / f"{len(texts)}.csv").write_text(f"Request ID,label\n{texts.pop()}")
+
+    monkeypatch.setattr(run, "sleep", next_day)
+    with pytest.warns(SluiceWarning, match="days"):
+        done = CliRunner().invoke(app, ["label", str(days), "--every=1d", f"--home={site.folder}"])
+    assert done.stdout.splitlines() == ["1 new label", "0 new labels", "1 new label"]
+
+
+@pytest.mark.parametrize("options", [[], ["--incremental"]])
+@pytest.mark.parametrize(("age", "code"), [(29, 0), (31, 2)])
+def test_the_exit_code_reports_labels_that_may_be_too_late(tmp_path, options, age, code):
+    with SqliteLedger(tmp_path / "ledger.db", lambda: time.time() - age * 86_400) as ledger:
+        ledger.append_predictions([answered("r0")])
+    sluice.Client(home=tmp_path).set_retention(30)
+    (file := tmp_path / "labels.csv").write_text("request_id,label\ngone,1\n")
+    command = ["label", str(file), "--exit-code", f"--home={tmp_path}", *options]
+    with pytest.warns(SluiceWarning):
+        assert CliRunner().invoke(app, command).exit_code == code
