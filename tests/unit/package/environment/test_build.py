@@ -48,15 +48,29 @@ def test_requirements_without_a_wheel_leave_nothing_behind(version, cause):
     assert not any(locate_environment(wanted).iterdir())
 
 
-def test_pins_are_installed_although_a_library_excludes_them(tmp_path):
-    (info := tmp_path / "strict" / "strict-1.dist-info").mkdir(parents=True)
-    shutil.copy(tmp_path / "site" / "scalekit-1.dist-info" / "WHEEL", info)
+def publish(folder, name, version, needs):
+    (info := folder / f"{name}{version}" / f"{name}-{version}.dist-info").mkdir(parents=True)
+    shutil.copy(folder / "site" / "scalekit-1.dist-info" / "WHEEL", info)
     (info / "RECORD").touch()
-    metadata = "Metadata-Version: 2.1\nName: strict\nVersion: 1\nRequires-Dist: scalekit<1\n"
+    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\nRequires-Dist: {needs}\n"
     (info / "METADATA").write_text(metadata)
-    (wheel := tmp_path / "index" / "strict" / "strict-1-py3-none-any.whl").parent.mkdir()
-    shutil.move(shutil.make_archive(tmp_path / "made", "zip", info.parent), wheel)
-    wheel.with_name("index.html").write_text(f'<a href="{wheel.name}">{wheel.name}</a>')
+    wheel = folder / "index" / name / f"{name}-{version}-py3-none-any.whl"
+    wheel.parent.mkdir(exist_ok=True)
+    shutil.move(shutil.make_archive(folder / "made", "zip", info.parent), wheel)
+    with wheel.with_name("index.html").open("a") as page:
+        page.write(f'<a href="{wheel.name}">{wheel.name}</a>')
+
+
+def test_an_unpinned_dependency_is_compatible_with_the_pins(tmp_path):
+    publish(tmp_path, "top", 1, "middle")
+    for version in (1, 2):
+        publish(tmp_path, "middle", version, f"scalekit>={version}")
+    python = build_environment(Requirements.parse(sys.version, ["scalekit==1", "top==1"]))
+    assert Requirements.parse(sys.version, ["middle==1"]).compare(python) == []
+
+
+def test_pins_are_installed_although_a_library_excludes_them(tmp_path):
+    publish(tmp_path, "strict", 1, "scalekit<1")
     wanted = Requirements.parse(sys.version, ["scalekit==1", "strict==1"])
     assert wanted.compare(build_environment(wanted)) == []
 

@@ -50,16 +50,25 @@ def build_environment(
     wanted = sys.executable if sys.version.startswith(f"{requirements.python}.") else None
     try:
         _run_uv("venv", "--no-project", "--python", wanted or requirements.python, str(folder))
-        # Building a source distribution would run its code.
-        options = ("--only-binary=:all:", "--python", str(python))
-        # pip lets an environment violate the version ranges of its libraries, so the pins win.
-        pins = requirements.text
-        _run_uv("pip", "install", *options, "--overrides=-", *pins.split(), stdin=pins)
+        _install(requirements.text, python)
         test(python)
         return record_interpreter(requirements, python)
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)
         raise
+
+
+def _install(pins: str, python: Path) -> None:
+    # Building a source distribution would run its code.
+    words = ("pip", "install", "--only-binary=:all:", "--python", str(python), *pins.split())
+    try:
+        _run_uv(*words)
+    except PackageError as error:
+        if "No solution found" not in error.problem:
+            raise
+        # pip lets an environment violate the version ranges of its libraries. Overriding them is
+        # a last resort, because they also select the libraries that are not pinned.
+        _run_uv(*words, "--overrides=-", stdin=pins)
 
 
 def _run_uv(*words: str, stdin: str = "") -> None:
