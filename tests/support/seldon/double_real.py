@@ -1,6 +1,6 @@
 """A real Seldon for the contract suite, as the environment describes it.
 
-docs/internals/seldon-contract.md describes each variable.
+tests/contracts/seldon/README.md describes each variable.
 """
 
 import os

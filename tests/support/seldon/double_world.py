@@ -1,6 +1,6 @@
 """The interface for contract tests of a real or double Seldon: resources, clients and metrics.
 
-A real Seldon is used when SELDON_MESH is set, see docs/internals/seldon-contract.md.
+A real Seldon is used when SELDON_MESH is set, see tests/contracts/seldon/README.md.
 """
 
 import contextlib

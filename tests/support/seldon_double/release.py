@@ -1,7 +1,7 @@
 """The differences between the two releases of Seldon Core 2 that affect a rollout.
 
 Source: https://github.com/SeldonIO/seldon-core at the tags v2.6.0 and v2.10.2, and runs of both,
-see docs/internals/seldon-contract.md.
+see tests/contracts/seldon/README.md.
 """
 
 from dataclasses import dataclass

@@ -96,7 +96,7 @@ def test_the_runbook_has_an_entry_for_each_name(name: str) -> None:
 
 
 def test_the_contract_page_lists_exactly_the_tested_cases() -> None:
-    page = (ROOT / "docs" / "internals" / "seldon-contract.md").read_text()
+    page = (ROOT / "tests" / "contracts" / "seldon" / "README.md").read_text()
     listed = [plain(case) for case in re.findall(r"^\| (\w+: .+?) \|", page, re.MULTILINE)]
     suite = ROOT / "tests" / "contracts" / "seldon"
     known = {

@@ -2,7 +2,7 @@
 
 `SELDON_MESH=http://127.0.0.1:9000 … python tools/bench/stack/gateway.py`
 
-docs/internals/seldon-contract.md lists the variables for the real Seldon. Here, the Server named by
+tests/contracts/seldon/README.md lists the variables for the real Seldon. Here, the Server named by
 SELDON_PAIR has three Pods. SELDON_DRAIN_REPLICA is a shell command like SELDON_STOP_REPLICA. It
 does what the hooks do that Kubernetes calls before a Pod terminates. SELDON_START_REPLICA returns
 when the Pod is ready.
