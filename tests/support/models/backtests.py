@@ -18,6 +18,7 @@ from support.models.stages import build_project, run_stages
 
 NOW = datetime(2025, 1, 1, tzinfo=UTC)
 IN_CANDIDATE = "in the candidate's training data"
+MAYBE_IN_CANDIDATE = "that cannot be told apart from the candidate's training data"
 
 
 def _build_rows(count: int) -> pd.DataFrame:

@@ -16,7 +16,7 @@ from sluice_cli.commands.audit_questions import _KINDS
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
-from sluice_ledger.audit import AuditEntry, AuditKind
+from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE
 from support.cli.command_line import sluice
@@ -97,6 +97,14 @@ def test_a_request_leads_to_its_approvals_run_and_data(site):
     for fact in (site.package.digest, site.package.lineage["data"]["raw"], VALIDATOR, "TwoPeople"):
         assert fact in shown
     assert [one["reason"] for one in ask(site.folder, "request", "r0")["gaps"]] == ["NoTraining"]
+
+
+def test_a_backtest_without_a_namespace_adds_no_deployment(site):
+    before = ask(site.folder, "request", "r1")
+    old = AuditEvent(id="1", time=site.canary, kind=AuditKind.BACKTEST, deployment=NAME)
+    with SqliteLedger(site.folder / ".sluice/ledger.db") as ledger:
+        ledger.append_audit([old])
+    assert ask(site.folder, "request", "r1") == before
 
 
 def test_several_request_ids_are_rejected(tmp_path):

@@ -106,6 +106,15 @@ def test_an_open_incident_is_not_hidden_behind_healthy(laptop, words):
     assert shown.endswith("  sluice incidents get churn-1\n")
 
 
+@pytest.mark.parametrize("words", [("get", NAME), ("list",)])
+def test_an_incident_whose_alarms_have_ended_marks_no_harm(laptop, words):
+    timeline = [{"reason": "Decay"}, {"reason": "DecayEnded"}]
+    write_incident(laptop.home.objects, summary="54% now", signals=["Decay"], timeline=timeline)
+    shown = run(laptop, *words)
+    assert not any(one in shown for one in ("(!)", "54%", "affected", "needs attention"))
+    assert ("churn-1 have ended" in shown) is (words[0] == "get")
+
+
 def test_an_alarm_precedes_the_rollout(body):
     set_condition(body, "MonitorOk", "False", "Alarm", "Accuracy has fallen")
     assert "Accuracy has fallen" in render(body).splitlines()[1]

@@ -129,6 +129,24 @@ def test_a_rollback_in_the_bake_leaves_the_incident_open(model):
     assert (model.endings, model.status.state) == (["Open"], "Alarm")
 
 
+def test_an_alarm_ends_with_the_traffic_of_its_model_and_returns_with_it(model):
+    model.serve(2, age=1)
+    assert not model.incidents[0].status.has_subsided
+    model.promote("v2", previous="v1")
+    model.serve(3)
+    assert (model.endings, model.incidents[0].status.has_subsided) == (["Open"], True)
+    model.promote("v1")
+    model.wait(10)
+    assert not model.incidents[0].status.has_subsided
+
+
+def test_an_alarm_continues_if_the_next_model_raises_it_too(model):
+    model.serve(2, age=1)
+    model.promote("v2", previous="v1")
+    model.serve(3, age=2)
+    assert (model.endings, model.incidents[0].status.has_subsided) == (["Open"], False)
+
+
 def test_silence_is_an_alarm_and_makes_drift_unknown(model):
     model.apply(maxSilence="5m")
     model.serve(2)

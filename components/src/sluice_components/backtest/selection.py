@@ -104,7 +104,8 @@ class RowSelection:
             is_own_source=model.role in self.own_sources,
             is_vouched=is_vouched,
         )
-        self.leave_out(seen.mask, f"in {model.role}'s training data")
+        self.leave_out(seen.mask & ~seen.doubtful, f"in {model.role}'s training data")
+        self.leave_out(seen.mask, f"that cannot be told apart from {model.role}'s training data")
         self._is_unproven |= model.role == CANDIDATE and bool(seen.unknown or not model.project)
         if model.project and model.project.reserve:
             seen.notes.insert(0, f"was fitted without {model.project.describe_reserve()}")

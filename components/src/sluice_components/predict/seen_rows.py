@@ -46,6 +46,8 @@ class SeenRows:
 
     mask: Mask
     """The rows to leave out."""
+    doubtful: Mask
+    """Those of them that may be new, but cannot be told apart from training rows."""
     notes: list[str] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
     """Why the model may have seen the other rows too. The user can vouch that it has not."""
@@ -53,6 +55,11 @@ class SeenRows:
     """Evidence that it has seen some of the other rows."""
     biases: list[str] = field(default_factory=list)
     """Why the other rows do not represent the table."""
+
+    def add_doubtful(self, rows: Mask) -> None:
+        """Leave out rows that the model may or may not have seen."""
+        self.doubtful |= rows & ~self.mask
+        self.mask |= rows
 
 
 class TrainingMatcher:
@@ -128,7 +135,7 @@ class TrainingMatcher:
         """
         if self.has_cutoff and times is not None:
             self._chunks.setdefault(_TIME, [times])
-        seen = SeenRows(mask=np.zeros_like(among))
+        seen = SeenRows(mask=np.zeros_like(among), doubtful=np.zeros_like(among))
         past = among if live is None else among & ~live
         if (among & ~past).any():
             seen.notes.append("has source data from before some or all of these requests")
@@ -190,7 +197,8 @@ class TrainingMatcher:
                 f"may also have seen the next {margin / 3600:,.0f} hours, because these times may"
                 " have another zone or precision"
             )
-        seen.mask |= earlier
+        seen.mask |= earlier & ~near
+        seen.add_doubtful(near)
         return np.zeros_like(rows)
 
     def _apply_reserve(self, seen: SeenRows, rows: Mask, *, is_own_source: bool) -> Mask:
@@ -199,7 +207,7 @@ class TrainingMatcher:
         has_hashes = self.has_distinct_inputs or not {ENTITY, OWNER}.isdisjoint(self._chunks)
         if reserved is None or not project or (has_hashes and not self.record.is_tuned_elsewhere):
             return rows
-        seen.mask |= rows & ~reserved
+        seen.add_doubtful(rows & ~reserved)
         seen.notes.append("may have seen any row outside its reserve")
         types = {one.type for one in project.columns if one.name in project.reserve_key}
         is_fragile = not project.has_reserve_id or types & {ColumnType.FLOAT, ColumnType.TIMESTAMP}
@@ -247,13 +255,13 @@ class TrainingMatcher:
             return
         share = f"has seen the inputs of {equal[undecided].mean():.0%} of the rows"
         if _exceeds(equal[undecided], repeats + (1 - repeats) / 20):
-            seen.mask |= matches
+            seen.add_doubtful(matches)
             seen.biases.append(
                 f"{share}, but only {repeats:.0%} would match by chance, and leaving them out"
                 " leaves only rare inputs"
             )
         elif matches.sum() <= MAX_REPEATS * kept.sum():
-            seen.mask |= matches
+            seen.add_doubtful(matches)
             seen.notes.append(f"{share}, which are left out although they may match by chance")
         else:
             remedy = "an ID column in `entity`" if self.project else "a cut-off date"

@@ -112,7 +112,7 @@ def _follow(
         message = "A new incident was opened for an emergency override, and has these alarms too"
         return _close(status, "Superseded", message, seen.now)
     if revision == deployment.previous or not deployment.stable.name:
-        return _take_alarms(status, seen)
+        return _end_replaced_alarms(_take_alarms(status, seen), seen)
     if revision != deployment.stable.name and not _is_only_override(status, seen):
         message = f"{deployment.stable.uri} was promoted and replaced {revision}"
         return _close(status, "Replaced", message, seen.now)
@@ -211,6 +211,18 @@ def _take_ends(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         if one.is_over and one.signal in status.signals and not _has_ended(status, one.signal)
     ]
     return _record(status, entries) if len(status.timeline) < MAX_ENTRIES // 2 else status
+
+
+def _end_replaced_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
+    """End the alarms of a model that has no traffic, although a rollback may bring it back."""
+    if not seen.deployment.stable.name:
+        return status
+    current = {one.signal for one in seen.found.alarms}
+    message = f"{seen.deployment.model} serves all requests now, and has not raised this alarm"
+    ended = (one for one in status.signals if one not in current and not _has_ended(status, one))
+    return _record(
+        status, [TimelineEntry(at=seen.now, reason=f"{one}Ended", message=message) for one in ended]
+    )
 
 
 def _has_ended(status: IncidentStatus, signal: Signal) -> bool:

@@ -10,7 +10,7 @@ from sluice.errors import InvalidInputError, SluiceWarning
 from sluice_package.package import ModelPackage
 from support.cli.command_line import sluice as run_sluice
 from support.models import backtests
-from support.models.backtests import IN_CANDIDATE, score
+from support.models.backtests import IN_CANDIDATE, MAYBE_IN_CANDIDATE, score
 
 ROWS = backtests.ROWS.assign(y=backtests.ROWS["a"] + backtests.ROWS["d"])
 OLD, NEW, INPUTS = ROWS[:480], ROWS[480:], list("abc")
@@ -38,7 +38,8 @@ def test_training_rows_are_left_out_and_rounded_copies_prevent_safe(package):
 def test_a_cut_off_date_proves_only_rows_with_a_later_time(package):
     model = package(trained_until="2024-01-20")
     found = score(model, ROWS, time="at")
-    assert (found.left_out, found.against_safe) == ({IN_CANDIDATE: 480 + 14}, ())
+    assert found.left_out == {IN_CANDIDATE: 480, MAYBE_IN_CANDIDATE: 14}
+    assert not found.against_safe
     assert "no time" in score(model, NEW).against_safe[0]
 
 

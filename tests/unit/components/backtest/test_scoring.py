@@ -25,6 +25,7 @@ from sluice_package.reference import Reference
 from support.ledger.inputs import record_inputs
 from support.models.backtests import (
     IN_CANDIDATE,
+    MAYBE_IN_CANDIDATE,
     NEW,
     NOW,
     OLD,
@@ -240,6 +241,12 @@ def test_copies_are_grouped_even_with_few_distinct_inputs(tmp_path):
     untimed = NEW[3:].drop(columns="at")
     assert score(model, untimed).groups is None
     assert score(model, pd.concat([untimed] * 3)).groups.all()
+
+
+@pytest.mark.slow
+def test_new_rows_outside_the_reserve_are_not_called_training_data(tmp_path):
+    model = train(tmp_path, reserve={"share": 0.2, "by": "id"}, **FEW)
+    assert list(score(model, NEW).left_out) == [MAYBE_IN_CANDIDATE]
 
 
 @pytest.mark.slow

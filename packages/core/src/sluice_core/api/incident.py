@@ -124,6 +124,17 @@ class IncidentStatus(StatusModel):
     actions_seen: Count = 0
     """Number of `spec.actions` entries already in the timeline."""
 
+    @property
+    def ended_signals(self) -> frozenset[str]:
+        """The signals whose alarm has ended, or whose model was replaced."""
+        latest = {one.reason.removesuffix("Ended"): one.reason for one in self.timeline}
+        return frozenset(one for one in self.signals if latest.get(one, one) != one)
+
+    @property
+    def has_subsided(self) -> bool:
+        """Whether all alarms have ended, so that the incident only waits to be closed."""
+        return bool(self.signals) and self.ended_signals >= set(self.signals)
+
 
 class Incident(ApiModel):
     """The record of an alarm on a deployed model, with its evidence, actions and resolution."""

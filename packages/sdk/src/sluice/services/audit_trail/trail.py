@@ -25,6 +25,7 @@ from sluice_ledger.audit.masking import merge_masked_copies
 from sluice_ledger.audit.trainers import ORIGIN_KINDS, list_trainers
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
+from sluice_operator.laptop.home import NAMESPACE
 
 from sluice.errors import NotFoundError
 from sluice.services.audit_log.access import open_audit_log
@@ -104,7 +105,10 @@ class AuditTrail:
         entries = self.read(AuditQuery(deployment=self.name))  # an older ledger lacks a kind
         for entry in merge_masked_copies(entries):
             if entry.kind in _OF_DEPLOYMENT:
-                grouped[entry.namespace, entry.deployment].append(entry)
+                # Before 0.4, local mode recorded backtests without their namespace.
+                is_local = entry.kind == AuditKind.BACKTEST and not entry.namespace
+                namespace = NAMESPACE if is_local else entry.namespace
+                grouped[namespace, entry.deployment].append(entry)
         if self.name and not grouped:
             raise NotFoundError(
                 f"the audit log has no deployment {self.name}",

@@ -68,6 +68,7 @@ class Trial:
     """Both have the digest of their package."""
     now: datetime
     is_governed: bool = False
+    namespace: str = ""
 
     def complete(self, comparison: ModelComparison) -> "Trial":
         """Add the built-in gates of a shadow, and choose the segment columns."""
@@ -197,6 +198,7 @@ def _build_event(trial: Trial, result: BacktestResult, actor: str) -> AuditEvent
         time=trial.now,
         kind=AuditKind.BACKTEST,
         actor=actor,
+        namespace=trial.namespace,
         deployment=trial.status.deployment,
         digest=result.digest,
         data={key: getattr(result, key) for key in kept},

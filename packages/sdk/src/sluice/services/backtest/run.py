@@ -23,7 +23,7 @@ from sluice_components.project.load import load_project
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.types import REGISTRY_PREFIX, ModelComparison, Revision
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, namespace_of
 from sluice_ledger.interface import Ledger
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.evidence.comparison import compare_models
@@ -93,6 +93,7 @@ def run_backtest(
             candidate=Revision(name="candidate", uri=new.uri, digest=new.digest),
             now=datetime.now(UTC),
             is_governed="governance" in place.body["status"],
+            namespace=namespace_of(place.body),
         ).complete(_compare(place.spec, stable, candidate))
         _check_trial(trial)
         anchor, problem = _open_anchor(trial.status.anchor, place.registry, stack)

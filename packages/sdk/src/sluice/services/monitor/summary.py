@@ -101,9 +101,8 @@ def describe_client_harm(status: IncidentStatus) -> str:
     """Return how an incident harms clients now, or "". An acknowledgement does not end harm."""
     if status.state is IncidentState.CLOSED or status.severity == INFO or status.quiet_since:
         return ""
-    latest = {one.reason.removesuffix("Ended"): one.reason for one in status.timeline}
-    active = (one for one in _HARMS if one in status.signals and latest.get(one, one) == one)
-    return next((_ALARMS[one] for one in active), "")
+    active = set(status.signals) - status.ended_signals
+    return next((_ALARMS[one] for one in _HARMS if one in active), "")
 
 
 def list_gaps(inputs: Sequence[ColumnStatus]) -> list[Row]:

@@ -99,6 +99,11 @@ def name_desired(body: Object) -> str:
     )
 
 
+def describe_subsided(name: str) -> str:
+    """Describe an open incident whose alarms have all ended."""
+    return f"The alarms of incident {name} have ended. It closes automatically unless they return."
+
+
 def describe_incident(incident: Incident, namespace: str) -> Finding:
     """Return the finding for an incident that is not closed."""
     status = incident.status
@@ -106,7 +111,10 @@ def describe_incident(incident: Incident, namespace: str) -> Finding:
     state = "is acknowledged, but not resolved" if is_taken else "is open"
     topic = Topic.WARNING if is_taken or status.severity == "info" else Topic.INCIDENT
     sentence, detail = f"Incident {incident.metadata.name} {state}.", status.summary
-    if harm := describe_client_harm(status):
+    if status.has_subsided:
+        topic, sentence = Topic.WARNING, describe_subsided(incident.metadata.name)
+        detail = f"It began with: {detail}"
+    elif harm := describe_client_harm(status):
         topic, detail = Topic.DEGRADED, f"{detail.rstrip('.')}. {sentence}"
         sentence = f"Clients{status.model and f' of {status.model}'} are affected now. {harm}"
     return Finding(

@@ -5,19 +5,26 @@ from contextlib import suppress
 from dataclasses import replace
 
 from sluice_core.api.incident import IncidentStatus
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, name_of
 
 from sluice.services.monitor.summary import describe_client_harm
+from sluice.services.overview.attention import describe_subsided
 from sluice.services.rollouts.status import STOPPED, Snapshot
 from sluice.services.rollouts.summary import RolloutSummary, summarize_rollout
 
 
 def summarize_with_incidents(snapshot: Snapshot, incidents: Sequence[Object]) -> RolloutSummary:
     """Describe a deployment, starting with how its open incidents harm clients."""
-    summary = summarize_rollout(snapshot, incidents)
-    for one in incidents if snapshot.view["phase"] != STOPPED else ():
+    harms, active, notes = list[str](), list[Object](), list[str]()
+    for one in incidents:
+        status = IncidentStatus()
         with suppress(ValueError):  # a damaged incident must not hide the rollout
-            if harm := describe_client_harm(IncidentStatus.model_validate(one["status"])):
-                alerts = [f"Clients are affected now. {harm}", *summary.alerts]
-                return replace(summary, alerts=alerts)
-    return summary
+            status = IncidentStatus.model_validate(one["status"])
+        if status.has_subsided:
+            notes.append(describe_subsided(name_of(one)))
+            continue
+        active.append(one)
+        if snapshot.view["phase"] != STOPPED and (harm := describe_client_harm(status)):
+            harms.append(f"Clients are affected now. {harm}")
+    summary = summarize_rollout(snapshot, active)
+    return replace(summary, alerts=[*harms[:1], *summary.alerts], notes=[*summary.notes, *notes])
