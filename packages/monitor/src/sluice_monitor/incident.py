@@ -225,7 +225,7 @@ def _end_replaced_alarms(status: IncidentStatus, seen: Observation) -> IncidentS
     )
 
 
-def _has_ended(status: IncidentStatus, signal: Signal) -> bool:
+def _has_ended(status: IncidentStatus, signal: str) -> bool:
     reasons = [entry.reason for entry in status.timeline if entry.reason.startswith(signal)]
     return reasons[-1:] == [f"{signal}Ended"]
 
