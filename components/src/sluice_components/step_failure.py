@@ -57,6 +57,10 @@ _TRANSIENT: Final = frozenset(
     }
 )
 """The codes of errors that can disappear without any change to the project or its data."""
+_OUTAGES: Final = frozenset(
+    {"DownloadFailed", "RequestFailed", "SourceChanged", "SparkUnavailable"}
+)
+"""Those of them that are likely to pass within seconds or minutes."""
 _ACCESS_DENIED: Final = re.compile(
     r"AWS Error (ACCESS_DENIED|INVALID_ACCESS_KEY_ID|SIGNATURE_DOES_NOT_MATCH)"
 )
@@ -78,6 +82,13 @@ def is_permanent(error: BaseException) -> bool:
             return error.code == "ModelNotPromoted"
         case _:
             return False
+
+
+def is_outage(error: BaseException) -> bool:
+    """Return whether an error is known to be temporary, so that a local run retries the step."""
+    if isinstance(error, StoreUnavailableError | RegistryUnavailableError):
+        return not is_permanent(error)
+    return isinstance(error, ComponentError) and error.code in _OUTAGES
 
 
 @contextmanager

@@ -6,9 +6,11 @@ import json
 import signal
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from sluice_components.ingest.snapshot import list_snapshot_variables
+from sluice_components.step_failure import is_outage
 
 from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
 from sluice_pipelines.graph import Task
@@ -18,14 +20,21 @@ from sluice_pipelines.step_call import FAILURE_MARK, StepCall, Values, describe_
 REGISTRY_STEPS: Final = frozenset({"champion", "register"})
 """The steps that load no model and need little memory. A process that trains repeatedly can run
 them itself, and so keep its connection to the registry and MLflow's compiled queries."""
+SHORT_PAUSES: Final = (1.0, 3.0)
+"""Seconds before each retry while a user is waiting."""
 
 
 class LocalSteps:
     """An `Executor` that runs each step with a module runner."""
 
-    def __init__(self, modules: ModuleRunner, secrets: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        modules: ModuleRunner,
+        secrets: Mapping[str, str] | None = None,
+        pauses: Sequence[float] = SHORT_PAUSES,
+    ) -> None:
         """Each child process gets `secrets` as variables, because its arguments are stored."""
-        self._modules = modules
+        self._modules, self._pauses = modules, pauses
         # Steps start in other threads, which do not see the snapshots of this one.
         self._variables = {**list_snapshot_variables(), **(secrets or {})}
 
@@ -34,8 +43,8 @@ class LocalSteps:
         return dict(task.variables)
 
     def list_pauses(self, _task: Task) -> Sequence[float]:
-        """See `Executor`. Local steps are not retried."""
-        return ()
+        """See `Executor`. Only outages are retried, because a machine has no nodes that fail."""
+        return self._pauses
 
     def stop(self) -> None:
         """See `Executor`. `stop_children_on_interrupt` stops the processes."""
@@ -51,10 +60,12 @@ class LocalSteps:
             try:
                 return call.read_outputs()
             except FileNotFoundError:
-                return StepFailure("exited before it had finished", code="StepFailed")
+                return StepFailure(
+                    "exited before it had finished", code="StepFailed", is_permanent=True
+                )
         if status < 0:
             output.read(signal.Signals(-status).name)
-        return output.failure or explain_kill(output.last_line)
+        return output.failure or replace(explain_kill(output.last_line), is_permanent=True)
 
 
 class _Output:
@@ -68,7 +79,8 @@ class _Output:
     def read(self, line: str) -> None:
         if line.startswith(FAILURE_MARK):
             with contextlib.suppress(ValueError, TypeError):  # then it is ordinary output
-                self.failure = explain_exception(*json.loads(line.removeprefix(FAILURE_MARK)))
+                may_pass, *described = json.loads(line.removeprefix(FAILURE_MARK))
+                self.failure = replace(explain_exception(*described), is_permanent=not may_pass)
                 return
         self.last_line = line.strip() or self.last_line
         self._show(line.rstrip("\n"))
@@ -81,7 +93,9 @@ def _run_inline(call: StepCall, show: Callable[[str], None]) -> Values | StepFai
             StepCall.decode(call.encode()).execute()  # the same values as in a child process
     except Exception as error:  # noqa: BLE001 - the orchestrator reports it
         traceback.print_exc(file=printed)
-        return explain_exception(*describe_exception(error))
+        return replace(
+            explain_exception(*describe_exception(error)), is_permanent=not is_outage(error)
+        )
     finally:
         for line in printed.getvalue().splitlines():
             show(line)

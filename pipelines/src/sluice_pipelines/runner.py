@@ -7,7 +7,7 @@ All files are in one workspace: `mlflow.db` and `artifacts/` (tracking and regis
 import contextlib
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -29,7 +29,7 @@ from sluice_core.user import find_user
 from sluice_pipelines.cache import content_key
 from sluice_pipelines.child_processes import stop_children_on_interrupt
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.local_steps import LocalSteps
+from sluice_pipelines.local_steps import SHORT_PAUSES, LocalSteps
 from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
 from sluice_pipelines.orchestrator import FinishedRun, run_graph
 from sluice_pipelines.progress import OnProgress
@@ -111,6 +111,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     commit: str = "",
     trainer: str = "",
     home: Path | None = None,
+    pauses: Sequence[float] = SHORT_PAUSES,
 ) -> TrainingResult:
     """Train, evaluate, package and register; steps whose content is unchanged are reused.
 
@@ -124,6 +125,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
         commit: The commit to record. Defaults to that of `base`.
         trainer: The name for the audit log. Defaults to the current user.
         home: A state directory whose erasure list applies in addition to the default ones.
+        pauses: The seconds before each retry of a step whose source or registry is unavailable.
 
     Raises:
         PipelineFailedError: A step failed; nothing was registered.
@@ -150,7 +152,8 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
                 stop_children_on_interrupt(),
                 contextlib.nullcontext() if remote.tracking_uri else _prepare_registry(place, used),
             ):
-                finished = run_graph(graph, parameters, LocalSteps(used), place, on_progress)
+                steps = LocalSteps(used, pauses=pauses)
+                finished = run_graph(graph, parameters, steps, place, on_progress)
             return build_result(finished, place.reports, used)
 
 

@@ -5,6 +5,8 @@ import logging
 import sys
 import traceback
 
+from sluice_components.step_failure import is_outage
+
 from sluice_pipelines.step_call import FAILURE_MARK, StepCall, describe_exception
 
 
@@ -16,7 +18,8 @@ def main(call: str) -> int:
     except Exception as error:  # noqa: BLE001 - the runner reports it
         sys.stdout.flush()
         traceback.print_exc()
-        sys.stderr.write(f"\n{FAILURE_MARK}{json.dumps(describe_exception(error))}\n")
+        report = [is_outage(error), *describe_exception(error)]
+        sys.stderr.write(f"\n{FAILURE_MARK}{json.dumps(report)}\n")
         return 1
     return 0
 

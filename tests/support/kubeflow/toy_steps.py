@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.artifacts import Dataset, Input, Metrics, Model, Output
+from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.progress import report_progress
 
 
@@ -36,6 +37,13 @@ def misbehave(how: str) -> None:
     if how == "memory":
         raise MemoryError
     raise ValueError(how)
+
+
+def read_store(tries: str, failures: int, answer: str) -> None:
+    with Path(tries).open("a") as file:
+        file.write("x")
+    if len(Path(tries).read_text()) <= failures:
+        raise SourceError("no such column") if answer == "column" else StoreUnavailableError(answer)
 
 
 def prepare() -> str:

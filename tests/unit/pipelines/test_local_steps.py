@@ -1,5 +1,6 @@
 """Real steps in child processes and inline: their values, failures and cached outputs."""
 
+import contextlib
 import shutil
 import subprocess
 import sys
@@ -13,7 +14,7 @@ from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
 from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.workspace import Workspace
 from support.house import ROOT
-from support.kubeflow.toy_steps import describe, misbehave, write
+from support.kubeflow.toy_steps import describe, misbehave, read_store, write
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +28,7 @@ def forks():
 @pytest.fixture
 def inline():
     runner = ModuleRunner(None, {})
-    runner.inline_steps = frozenset({"write", "describe", "misbehave"})
+    runner.inline_steps = frozenset({"write", "describe", "misbehave", "read_store"})
     return runner
 
 
@@ -80,6 +81,19 @@ def test_an_exception_is_explained_and_logged(runner, tmp_path, how, code, reaso
     assert reason in error.reason
     assert "three" not in error.reason
     assert "last words\n    Traceback" in Path(error.log).read_text()
+
+
+@pytest.mark.parametrize(
+    ("failures", "answer", "tries"),
+    [(1, "timeout", 2), (9, "timeout", 3), (9, "AWS Error ACCESS_DENIED", 1), (9, "column", 1)],
+)
+def test_only_an_outage_is_retried(runner, tmp_path, failures, answer, tries):
+    tasks, file = TaskList(), tmp_path / "tries"
+    tasks.add(read_store, {"tries": str(file), "failures": failures, "answer": answer})
+    graph, steps = Graph(name="toy", tasks=tasks.tasks), LocalSteps(runner, pauses=(0, 0))
+    with pytest.raises(PipelineFailedError) if failures > 1 else contextlib.nullcontext():
+        run_graph(graph, {}, steps, Workspace(root=tmp_path))
+    assert len(file.read_text()) == tries
 
 
 def test_a_step_that_the_system_killed_fails_and_reports_it(forks, tmp_path):

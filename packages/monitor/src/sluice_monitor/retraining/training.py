@@ -25,7 +25,7 @@ from sluice_components.project.load import load_project
 from sluice_components.register.cause import read_row_counts, tag_refused_run, tag_version
 from sluice_components.registry import connect, version_by_alias
 from sluice_components.registry_address import TRACKING_URI, find_default_uri
-from sluice_components.retry import retry
+from sluice_components.retry import PAUSES, retry
 from sluice_core.api.trainingrun import TrainingState
 from sluice_pipelines.errors import (
     KubeflowAccessError,
@@ -205,6 +205,7 @@ class _Training:
                 runner=self.options.runner,
                 settings=self.settings,
                 trainer=TRAINER,
+                pauses=() if self.options.is_in_pod else PAUSES,  # in a Pod, steps retry requests
             )
         except PipelineFailedError as error:
             if self.options.is_in_pod:  # the file is deleted with the Pod
