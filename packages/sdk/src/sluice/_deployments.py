@@ -31,8 +31,16 @@ _PLAN_ARGUMENTS: Final = {
 }
 _ARGUMENTS: Final = {
     f"--{name.replace('_', '-')}": name
-    for name in ("file", "port", "host", "label_maturity", "label_default", *Server.__slots__)
-} | {"--batch": "batch=True", "--no-labels": "labels=False"}
+    for name in (
+        "file",
+        "project",
+        "port",
+        "host",
+        "label_maturity",
+        "label_default",
+        *Server.__slots__,
+    )
+} | {"--batch": "batch=True", "--no-labels": "labels=False", "--retrain": "retrain=True"}
 """The Python argument for each flag in the messages that the CLI shares."""
 
 
@@ -125,6 +133,8 @@ class Deployments(ClientBase):
         label_default: str | float | None = None,
         batch: bool = False,
         server: Server | None = None,
+        retrain: bool = False,
+        project: PathLike | None = None,
     ) -> Path:
         """Write a commented ModelDeployment for `apply`, and return the path of the file.
 
@@ -139,6 +149,9 @@ class Deployments(ClientBase):
                 only fraud is reported.
             batch: Whether the policy judges on `predict_batch` jobs instead of requests.
             server: Your own model server, instead of a registered model.
+            retrain: Whether drift and decay retrain the model. This may add `reserve` to the
+                project file.
+            project: The project file to retrain. Defaults to `sluice.yaml`.
         """
         from sluice.services.deploy.new_file import write_new_file
         from sluice.services.policy.label_options import parse_policy_options
@@ -146,6 +159,7 @@ class Deployments(ClientBase):
         require_text(name, "name")
         path = Path(file).expanduser() if file else None
         policy = parse_policy_options(label_maturity, label_default, labels=labels, batch=batch)
+        policy |= {"retrain": retrain, "project": Path(project).expanduser() if project else None}
         with nullcontext() if server is None else reword_notices(_ARGUMENTS):
             path, _ = write_new_file(self._target, name, path, self._workspace, server, **policy)
         return make_absolute(path)

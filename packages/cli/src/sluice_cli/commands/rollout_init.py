@@ -40,6 +40,15 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     batch: Annotated[
         bool, typer.Option("--batch", help="judge on `sluice predict` jobs instead of requests")
     ] = False,
+    retrain: Annotated[
+        bool,
+        typer.Option(
+            "--retrain", help="retrain on drift or decay; may add `reserve` to the project"
+        ),
+    ] = False,
+    project: Annotated[
+        Path | None, typer.Option(help="project file to retrain", show_default="sluice.yaml")
+    ] = None,
     url: Annotated[str, _option("--url", "URL", "where today's version serves predictions")] = "",
     request: Annotated[
         str | None, _option("--request", "JSON", "a request body, or a file with one or more")
@@ -114,6 +123,7 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     from sluice.services.policy.label_options import parse_policy_options
 
     policy = parse_policy_options(label_maturity, label_default, labels=not no_labels, batch=batch)
+    policy |= {"retrain": retrain, "project": project}
     given = {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}
     server = Server(**given) if given else None
     typer.echo(write_new_file(target, name, file, workspace, server, **policy)[1])

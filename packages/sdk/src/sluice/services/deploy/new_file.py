@@ -3,6 +3,10 @@
 from pathlib import Path
 from typing import Any
 
+from sluice_base.text import Text
+from sluice_core.errors import SpecError
+
+from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.target import Target
 from sluice.services.own_server.options import Server
 from sluice.services.policy.deployment_file import write_deployment
@@ -14,12 +18,26 @@ def write_new_file(
     file: Path | None,
     workspace: Path,
     server: Server | None,
+    *,
+    retrain: bool = False,
+    project: Path | None = None,
     **policy: Any,
 ) -> tuple[Path, str]:
-    """Return the file, which defaults to `NAME.yaml`, and a description of the next steps."""
+    """Return the file, which defaults to `NAME.yaml`, and a description of the next steps.
+
+    Raises:
+        SpecError: Retraining is requested for a user's own server.
+    """
+    project = project or (PROJECT_FILE if retrain else None)
+    if project and server:
+        raise SpecError(
+            "Sluice retrains only the models of its projects, not your own server",
+            hint=Text("remove {--retrain} and {--project}"),
+            code="ConflictingArguments",
+        )
     file = file or Path(f"{name}.yaml")
     if server is None:
-        return file, write_deployment(target, name, file, workspace, **policy)
+        return file, write_deployment(target, name, file, workspace, project=project, **policy)
     from sluice.services.own_server.manifest import write_manifest  # noqa: PLC0415 - slow to import
 
     return file, write_manifest(target, name, server, file, **policy)

@@ -2,6 +2,7 @@
 
 import shlex
 import textwrap
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -31,6 +32,7 @@ from sluice.services.policy.default_policy import (
     build_quality_gate,
 )
 from sluice.services.policy.label_options import resolve_default, warn_about_retention
+from sluice.services.policy.retraining_draft import count_rows, read_project
 from sluice.services.project import require_name
 from sluice.services.rollouts.status import open_rollouts
 
@@ -44,10 +46,13 @@ apiVersion: sluice.dev/v1alpha1
 kind: ModelDeployment
 metadata: {{{metadata}}}
 spec:
-  # To roll out a new version, change {pinned} and apply the file again.
-  # With models:/{name}@challenger, a rollout starts whenever that alias moves.
+{model_comment}
   model: {{uri: {uri}{digest}}}
-"""
+{retraining}"""
+_PINNED: Final = """\
+  # To roll out a new version, change {pinned} and apply the file again.
+  # With models:/{name}@challenger, a rollout starts whenever that alias moves."""
+_FOLLOWING: Final = "  # A rollout starts whenever `sluice train` or retraining moves this alias."
 _ONLINE: Final = """\
   # The first version serves all requests at once. A later one first gets copies of the requests,
   # then 10% and 50% of the traffic. `sluice rollout plan -f {file}{where}` explains the steps.
@@ -120,6 +125,7 @@ def write_deployment(
     has_labels: bool,
     labels: Labels | None,
     is_batch: bool,
+    project: Path | None = None,
 ) -> str:
     """Write a ModelDeployment for the newest version of a model, and describe the next steps.
 
@@ -131,25 +137,28 @@ def write_deployment(
         has_labels: Whether the policy can wait for labels.
         labels: How labels arrive.
         is_batch: Whether the model only scores batches.
+        project: The project file, if the deployment retrains its model.
 
     Raises:
         ModelNotFoundError: The model is not registered.
-        ProjectError: The name is invalid, or the file exists.
+        ProjectError: The name or the project is invalid, or the file exists.
         PackageError: The package of the version is missing or damaged.
     """
     require_name(name)
     check_batch_option(is_batch=is_batch, has_labels=has_labels)
+    retrained = read_project(project, name) if project else None
     with choose_installation(target).open_served_registry(workspace) as registry:
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
             gate = build_default_gate(
                 package, has_labels=has_labels, labels=labels, may_take_days=not is_batch
             )
-            digest = package.digest if is_governed(open_rollouts(target), {}) else ""
+            is_pinned = not retrained and is_governed(open_rollouts(target), {})
+            digest, rows = package.digest if is_pinned else "", count_rows(package)
         namespace, needs_token = inspect_cluster(registry.installation)
     text = format_deployment(
         name,
-        uri,
+        retrained.uri if retrained else uri,
         gate,
         digest=digest,
         file=file,
@@ -157,6 +166,7 @@ def write_deployment(
         needs_token=needs_token,
         has_labels=has_labels,
         is_batch=is_batch,
+        retraining=retrained.format_settings(file, namespace) if retrained else "",
     )
     try:
         with file.open("x", encoding="utf-8") as created:
@@ -170,15 +180,24 @@ def write_deployment(
             code="FileExists",
         ) from None
     report_draft(target, str(file), gate, labels)
-    return format_next_steps(target, name, file, needs_token=needs_token and not is_batch)
+    first = []
+    if retrained and has_labels and retrained.add_reserve(rows):
+        first.append(Text("{sluice train} to keep those rows out of the first version too"))
+    if retrained and namespace:
+        inform(f"{file}: retraining needs a CronJob; see docs/guides/retraining.md")
+    return format_next_steps(
+        target, name, file, needs_token=needs_token and not is_batch, first=first
+    )
 
 
-def format_next_steps(target: Target, name: str, file: Path, *, needs_token: bool) -> str:
+def format_next_steps(
+    target: Target, name: str, file: Path, *, needs_token: bool, first: Sequence[str] = ()
+) -> str:
     """Return the commands that serve a new deployment file."""
     steps: list[tuple[str, ...]] = [] if choose_installation(target).is_running() else [("up",)]
     steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
-    return f"created {file}; run " + join_texts(", then ", hints)
+    return f"created {file}; run " + join_texts(", then ", (*first, *hints))
 
 
 def check_batch_option(*, is_batch: bool, has_labels: bool) -> None:
@@ -240,11 +259,13 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
     needs_token: bool = False,
     has_labels: bool = True,
     is_batch: bool = False,
+    retraining: str = "",
 ) -> str:
     """Return the commented ModelDeployment with the default policy."""
     shown, where = shlex.quote(str(file)), f" -n {namespace}" if namespace else ""
     labels = _WITH_LABELS.format(name=name, where=where) if has_labels else _WITHOUT_LABELS
     gates = (gate, *gate.companions)
+    pinned = "this URI, update or remove the digest," if digest else "this URI"
     text = _HEAD + (_BATCH if is_batch else _ONLINE) + (_RECORDING if has_labels else "")
     # Quote the namespace, because YAML reads a name such as `2026` or `no` as another type.
     return text.format(
@@ -255,7 +276,8 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
         usage=(_IN_CLUSTER if namespace else _ANYWHERE).format(file=shown, where=where),
         uri=uri,
         digest=f', digest: "{digest}"' if digest else "",
-        pinned="this URI, update or remove the digest," if digest else "this URI",
+        model_comment=_FOLLOWING if retraining else _PINNED.format(name=name, pinned=pinned),
+        retraining=retraining,
         file=shown,
         where=where,
         access="" if needs_token else "# ",
