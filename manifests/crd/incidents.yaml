@@ -145,6 +145,10 @@ spec:
                 description: Recipient of the alerts.
                 type: string
                 maxLength: 512
+              runbook:
+                description: Link to the instructions for the first signal.
+                type: string
+                maxLength: 2048
               summary:
                 description: The change and its impact, as of when the severity was set or Decay was added.
                 type: string

@@ -55,7 +55,20 @@ rules:
   - sluice.dev
   resources:
   - gatetemplates
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
   - modelmonitors
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
   - modelapprovals
   - modelattestations
   verbs:

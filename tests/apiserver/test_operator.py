@@ -11,6 +11,7 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from typing import Any
 
 import httpx
@@ -302,6 +303,10 @@ def test_a_deployment_shows_the_state_of_its_monitor(stage):
     assert status["conditions"][-1]["message"].startswith("age has drifted")
     (row,) = stage.cluster.list_table(MODEL_MONITOR).rows
     assert (row.key, row.cells["State"]) == ((NAMESPACE, "good"), "Alarm")
+    event = {"id": "msg_1", "type": "incident_opened", "time": datetime.now(UTC).isoformat()}
+    made = stage.cluster.get(MODEL_MONITOR, NAMESPACE, "good")
+    stage.cluster.replace_status(MODEL_MONITOR, {**made, "status": alarm | {"events": [event]}})
+    stage.until("good", lambda status: status.get("lastMonitorEvent") == "msg_1")
     stage.cluster.delete(MODEL_MONITOR, NAMESPACE, "good")
     stage.until("good", lambda status: not condition(status, "MonitorOk"))
 

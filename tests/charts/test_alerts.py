@@ -17,7 +17,7 @@ from typing import Any
 import httpx
 import pytest
 import yaml
-from sluice_monitor.server.settings import RUNBOOK
+from sluice_monitor.runbook import RUNBOOK
 from support.charts.helm import HelmError, alone, rendered
 from support.eventually import eventually
 from support.house import ROOT

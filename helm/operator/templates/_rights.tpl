@@ -74,7 +74,20 @@
   - sluice.dev
   resources:
   - gatetemplates
+  verbs:
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
   - modelmonitors
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
   - modelapprovals
   - modelattestations
   verbs:

@@ -58,6 +58,11 @@ def test_an_action_is_shown_with_its_author_before_the_monitor_processes_it(home
     assert_line(said, "sluice incidents close churn-1")
 
 
+def test_an_incident_shows_its_runbook(home):
+    write_incident(home.objects, number=3, runbook="https://wiki.example/churn")
+    assert_line(run(home, "get", "churn-3").stdout, "runbook", "https://wiki.example/churn")
+
+
 def test_a_repeated_ack_counts_once_unless_the_incident_was_opened_again(home):
     run(home, "ack", "churn-1")
     run(home, "ack", "churn-1")

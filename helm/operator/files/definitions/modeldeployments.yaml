@@ -5375,7 +5375,11 @@ spec:
                       type: string
                       maxLength: 128
                     type:
-                      description: started, waiting, promoted, rolled_back, failed, recommended or not_recommended.
+                      description: The event type, such as promoted, rolled_back or incident_opened.
+                      type: string
+                      maxLength: 128
+                    subject:
+                      description: The Incident or TrainingRun, for an event of the monitor.
                       type: string
                       maxLength: 128
                     time:
@@ -5423,6 +5427,10 @@ spec:
                         maxLength: 128
                       maxItems: 200
                 maxItems: 50
+              lastMonitorEvent:
+                description: ID of the monitor's last event that was added to `notifications`.
+                type: string
+                maxLength: 128
               stream:
                 description: State and lag of the consumers of `spec.stream`.
                 type: object

@@ -53,6 +53,10 @@ spec:
       type: string
       jsonPath: .status.retraining
       priority: 1
+    - name: Last-Event
+      type: string
+      jsonPath: .status.events[0].id
+      priority: 1
     schema:
       openAPIV3Schema:
         description: Drift, accuracy and traffic of a ModelDeployment. The monitor creates one for each.
@@ -136,6 +140,46 @@ spec:
                 description: Current state of retraining.
                 type: string
                 maxLength: 512
+              events:
+                description: The latest events for notifications, newest first.
+                type: array
+                items:
+                  description: An event that the operator sends to the deployment's receivers.
+                  type: object
+                  properties:
+                    id:
+                      description: ID of the event.
+                      type: string
+                      maxLength: 128
+                    type:
+                      description: incident_opened, incident_worsened, incident_closed or training_failed.
+                      type: string
+                      maxLength: 128
+                    time:
+                      description: Time of the event.
+                      type: string
+                      format: date-time
+                    subject:
+                      description: Name of the Incident or TrainingRun, if there is one.
+                      type: string
+                      maxLength: 128
+                    revision:
+                      description: The stable revision.
+                      type: string
+                      maxLength: 128
+                    model:
+                      description: Name and version of its model for display.
+                      type: string
+                      maxLength: 128
+                    reason:
+                      description: Stable identifier of the cause, such as `Decay` or `Refused`.
+                      type: string
+                      maxLength: 128
+                    message:
+                      description: Description of the event.
+                      type: string
+                      maxLength: 4096
+                maxItems: 12
               inputs:
                 description: Input columns. Those in alarm are first, then by change times importance.
                 type: array

@@ -1,4 +1,4 @@
-"""Tracks the state of each ModelMonitor and reports it as a condition of its deployment."""
+"""Tracks each ModelMonitor's state for a condition, and its events for notifications."""
 
 import logging
 import threading
@@ -6,8 +6,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from pydantic import ValidationError
+from sluice_core.api.modelmonitor import MonitorEvent
 from sluice_kube.errors import ClusterError, RefusedError
-from sluice_kube.resources import MODEL_MONITOR
+from sluice_kube.resources import MODEL_MONITOR, Object
 
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.rollout.conditions import Condition
@@ -32,6 +34,17 @@ class MonitorState:
 
     state: str
     message: str
+    events: tuple[MonitorEvent, ...] = ()
+    """Newest first."""
+
+
+def parse_events(body: Object | None) -> tuple[MonitorEvent, ...]:
+    """Return the events of a ModelMonitor. Damaged ones are ignored, so that rollouts continue."""
+    try:
+        stored = ((body or {}).get("status") or {}).get("events", ())
+        return tuple(map(MonitorEvent.model_validate, stored))
+    except (ValidationError, TypeError):
+        return ()
 
 
 class MonitorStates:
@@ -39,7 +52,7 @@ class MonitorStates:
 
     def __init__(self) -> None:
         self.notify: Callable[[Key], None] = lambda _: None
-        """Called for a deployment when its monitor's state changes, but not for a new message."""
+        """Called when a deployment's monitor has a new state or event, but not a new message."""
         self._states: dict[Key, MonitorState] = {}
 
     def put(self, key: Key, found: MonitorState | None) -> None:
@@ -49,8 +62,13 @@ class MonitorStates:
             self._states.pop(key, None)
         else:
             self._states[key] = found
-        if (before and before.state) != (found and found.state):
+        if (before and (before.state, before.events)) != (found and (found.state, found.events)):
             self.notify(key)
+
+    def get_events(self, key: Key) -> tuple[MonitorEvent, ...]:
+        """Return the events of a deployment's monitor, newest first."""
+        found = self._states.get(key)
+        return found.events if found else ()
 
     def replace_all(self, namespace: str, found: Mapping[Key, MonitorState]) -> None:
         """Replace the states of one namespace, or of all if `namespace` is empty."""
@@ -107,10 +125,15 @@ class MonitorWatch:
 
     def _watch(self, namespace: str) -> None:
         table = self.client.list_table(MODEL_MONITOR, namespace)
-        self.states.replace_all(namespace, {row.key: _read_row(row) for row in table.rows})
+        self.states.replace_all(namespace, {row.key: self._read(row) for row in table.rows})
         for event, row in self.client.watch_table(MODEL_MONITOR, namespace, table, WATCH_SECONDS):
-            self.states.put(row.key, None if event == "DELETED" else _read_row(row))
+            self.states.put(row.key, None if event == "DELETED" else self._read(row))
 
-
-def _read_row(row: "Row") -> MonitorState:
-    return MonitorState(row.cells.get("State") or "", row.cells.get("Message") or "")
+    def _read(self, row: "Row") -> MonitorState:
+        """Return the state in a row. The whole object is read only if it has a new event."""
+        last, events = row.cells.get("Last-Event"), self.states.get_events(row.key)
+        if not last:
+            events = ()
+        elif all(one.id != last for one in events):
+            events = parse_events(self.client.get(MODEL_MONITOR, *row.key))
+        return MonitorState(row.cells.get("State") or "", row.cells.get("Message") or "", events)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
+from sluice_core.api.modelmonitor import MonitorEvent
 from sluice_core.controller.metadata import generation
 from sluice_core.governance.settings import get_settings_status
 from sluice_core.phase import Phase
@@ -40,7 +41,11 @@ from sluice_operator.controller.status import observed_weight, phase_shown
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS
 from sluice_operator.kubernetes.relays import read_templates
-from sluice_operator.notifications.events import Transition, build_notifications
+from sluice_operator.notifications.events import (
+    Transition,
+    build_notifications,
+    convert_monitor_events,
+)
 from sluice_operator.notifications.outbox import Outbox
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
 from sluice_operator.seldon.server_capacity import read_sizes
@@ -87,6 +92,8 @@ class ObjectMemory(Memory):
     """The pending RolloutActions of the deployment."""
     format_query: Callable[[GateQuery], str]
     notifier: Notifier
+    monitor_events: Sequence[MonitorEvent]
+    """The latest events of the deployment's monitor, newest first."""
     result: ReconcileResult = field(init=False)
     inputs: EngineInputs = field(init=False)
     """The engine's inputs before it was called."""
@@ -105,6 +112,7 @@ class ObjectMemory(Memory):
         state, intervals, now = self.state, self.intervals, result.seen.now
         key = namespace_of(self.body), name_of(self.body)
         outbox = self._prepare_outbox(key, result)
+        last_event = next((one.id for one in self.monitor_events), state.last_monitor_event)
         done = self.result = ReconcileResult(
             spec=result.spec,
             before=result.before,
@@ -118,6 +126,7 @@ class ObjectMemory(Memory):
                 state.external,
                 conditions=state.external.conditions + outbox.conditions,
                 notifications=outbox.entries,
+                last_monitor_event=last_event,
             ),
         )
         status = done.after
@@ -131,11 +140,13 @@ class ObjectMemory(Memory):
         lasts = state.headline_since is not None and now - state.headline_since >= intervals.passing
         told = headline == state.headline or not lasts
         unread = state.known.get("observedGeneration") != generation(self.body)
+        unread |= state.known.get("lastMonitorEvent", "") != last_event
         matters = persistent_part(status) != persistent_part(state.saved)
         self.is_due = self._is_due(done, now)
         if matters or unread or self._has_new_settings() or not told or self.is_due:
             self._write(done, headline, matters=matters)
         state.status, state.notifications = status, outbox.entries
+        state.last_monitor_event = last_event
         self.notifier.commit(key, outbox)
         state.buffer.note(PendingWrites(events=outbox.build_events(now)))
 
@@ -153,7 +164,8 @@ class ObjectMemory(Memory):
             decision=result.decision,
             name_model=lambda revision: name_model(revision, self.state.external.registry),
         )
-        entries = *self.state.notifications, *build_notifications(transition)
+        monitored = convert_monitor_events(self.monitor_events, self.state.last_monitor_event)
+        entries = *self.state.notifications, *monitored, *build_notifications(transition)
         return self.notifier.prepare(key, result.spec, entries, result.seen.now)
 
     def _write(self, done: ReconcileResult, headline: tuple[object, ...], *, matters: bool) -> None:

@@ -365,6 +365,7 @@ class Reconciler:
             waiting=self._deps.pending_actions.waiting(key),
             format_query=clients.evidence.format_query,
             notifier=self._deps.notifier,
+            monitor_events=self._deps.monitors.get_events(key),
         )
 
     def _settle(self, memory: ObjectMemory, clients: Clients, *, deleted: bool) -> float:
@@ -396,6 +397,7 @@ class Reconciler:
         state.kept = recall.spec if uses_templates(body) else None
         state.registry = restore_registry(body, status)
         state.notifications = restore_notifications(body)
+        state.last_monitor_event = str(known.get("lastMonitorEvent", ""))
         state.governed = Governed(status=restore_governance(body))
         state.sure = status.phase is Phase.PENDING or not is_active(state)
         state.buffer = buffer or state.buffer

@@ -79,6 +79,7 @@ class ExternalStatus:
     alias_error: str = ""
     """Why no version was ever found for the spec."""
     notifications: tuple[NotificationStatus, ...] = ()
+    last_monitor_event: str = ""
 
 
 def jitter(uid: str) -> float:
@@ -207,6 +208,8 @@ class DeploymentState:
     governed: Governed = field(default_factory=Governed)
     notifications: tuple[NotificationStatus, ...] = ()
     """The notifications that were undelivered in the last pass."""
+    last_monitor_event: str = ""
+    """The ID of the monitor's last event that was added to them."""
     headline: tuple[object, ...] = ()
     """The conditions and observed traffic as last written."""
     headline_seen: tuple[object, ...] = ()

@@ -68,7 +68,7 @@ PERMISSIONS: tuple[Permission, ...] = (
     Permission(kind=ROLLOUT_ACTION, verbs=READ),
     Permission(kind=ROLLOUT_ACTION, subresource="status", verbs=("update",)),
     Permission(kind=GATE_TEMPLATE, verbs=WATCH),
-    Permission(kind=MODEL_MONITOR, verbs=WATCH),
+    Permission(kind=MODEL_MONITOR, verbs=READ),
     Permission(kind=MODEL_APPROVAL, verbs=WATCH),
     Permission(kind=MODEL_ATTESTATION, verbs=WATCH),
     Permission(kind=SELDON_MODEL, verbs=MANAGE),

@@ -31,7 +31,7 @@ from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.log_engine import LogEngines
 from sluice_operator.controller.metrics import Deployments
-from sluice_operator.controller.monitor_states import MonitorState, MonitorStates
+from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, parse_events
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
@@ -252,7 +252,7 @@ class Controller:
                 self._monitors.put(key, None)
             else:
                 state, message = (str(shown.get(name, "")) for name in ("state", "message"))
-                self._monitors.put(key, MonitorState(state, message))
+                self._monitors.put(key, MonitorState(state, message, parse_events(body)))
 
     def _reconcile(self, key: Key) -> float | None:
         """Reconcile one deployment. An unexpected exception must not stop the others."""

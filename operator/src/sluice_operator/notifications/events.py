@@ -1,10 +1,12 @@
-"""Derives the notifications of a reconcile pass from its decision."""
+"""Derives the notifications of a reconcile pass from its decision and the monitor's events."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import takewhile
 from uuid import uuid4
 
+from sluice_core.api.modelmonitor import MonitorEvent, MonitorEventType
 from sluice_core.api.status import NotificationStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import get_code
@@ -28,10 +30,15 @@ class EventType(StrEnum):
     FAILED = "failed"
     RECOMMENDED = "recommended"
     NOT_RECOMMENDED = "not_recommended"
+    INCIDENT_OPENED = MonitorEventType.INCIDENT_OPENED.value
+    INCIDENT_WORSENED = MonitorEventType.INCIDENT_WORSENED.value
+    INCIDENT_CLOSED = MonitorEventType.INCIDENT_CLOSED.value
+    TRAINING_FAILED = MonitorEventType.TRAINING_FAILED.value
 
 
 TEST = "test"
 """The type of a test notification, which is sent regardless of a receiver's `events`."""
+MONITOR_TYPES = frozenset(MonitorEventType)
 _REMOVALS = frozenset(Outcome) - {Outcome.PROMOTED}
 _TYPES: Mapping[str, EventType] = {
     "Initializing": EventType.STARTED,
@@ -90,6 +97,16 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
             message=format_message(message),
             peak_weight=100 if kind is EventType.PROMOTED else _find_peak_weight(event, after),
         )
+
+
+def convert_monitor_events(events: Sequence[MonitorEvent], last: str) -> list[NotificationStatus]:
+    """Return the monitor's events after the one with the ID `last`, oldest first."""
+    new = [*takewhile(lambda one: one.id != last, events)]
+    return [
+        NotificationStatus.model_validate(dict(one))
+        for one in reversed(new)
+        if one.type in MONITOR_TYPES
+    ]
 
 
 def create_id() -> str:

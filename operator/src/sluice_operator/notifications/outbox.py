@@ -13,7 +13,7 @@ from sluice_core.api.status import MAX_NOTIFICATIONS, NotificationStatus
 from sluice_core.types import Event
 from sluice_kube.resources import Object
 
-from sluice_operator.notifications.events import EventType
+from sluice_operator.notifications.events import MONITOR_TYPES, EventType
 from sluice_operator.notifications.receivers import Receiver
 from sluice_operator.rollout.conditions import Condition
 
@@ -87,13 +87,19 @@ class Outbox:
                 at=now,
                 reason="NotificationDropped",
                 message=(
-                    f"Dropped the notification {entry.type} of attempt {entry.attempt}, which"
+                    f"Dropped the notification {entry.type} of {_name_subject(entry)}, which"
                     f" did not reach {', '.join(self.audience.find_pending(entry)) or 'a receiver'}"
                 ),
                 warning=True,
             )
             for entry in self.dropped
         ]
+
+
+def _name_subject(entry: NotificationStatus) -> str:
+    if entry.type in MONITOR_TYPES:
+        return entry.subject or entry.revision
+    return f"attempt {entry.attempt}"
 
 
 def select_audience(

@@ -12,7 +12,7 @@ from typing import Any
 from sluice_core.api.status import NotificationStatus
 from sluice_core.errors import SpecError
 
-from sluice_operator.notifications.events import TEST, EventType
+from sluice_operator.notifications.events import MONITOR_TYPES, TEST, EventType
 from sluice_operator.notifications.receivers import Format
 
 KEY_PREFIX = "whsec_"
@@ -28,6 +28,10 @@ _HEADLINES: Mapping[str, str] = {
     EventType.FAILED: "first model failed to start",
     EventType.RECOMMENDED: "version recommended",
     EventType.NOT_RECOMMENDED: "version not recommended",
+    EventType.INCIDENT_OPENED: "incident opened",
+    EventType.INCIDENT_WORSENED: "labels confirm that the model has decayed",
+    EventType.INCIDENT_CLOSED: "incident closed",
+    EventType.TRAINING_FAILED: "retraining failed",
     TEST: "test notification",
 }
 
@@ -70,13 +74,18 @@ def _build_cloud_event(key: tuple[str, str], event: NotificationStatus) -> dict[
     """Source: CloudEvents 1.0, JSON event format."""
     assert event.time is not None
     namespace, name = key
-    details = event.model_dump(by_alias=True, exclude={"id", "type", "time", "delivered_to"})
+    if event.type in MONITOR_TYPES:
+        kind = event.type.replace("_", ".")
+        details = event.model_dump(include={"revision", "model", "reason", "message"})
+    else:
+        kind = f"rollout.{event.type}"
+        details = event.model_dump(by_alias=True, exclude={"id", "type", "time", "delivered_to"})
     return {
         "specversion": "1.0",
         "id": event.id,
         "source": f"/apis/sluice.dev/namespaces/{namespace}/modeldeployments/{name}",
-        "type": f"dev.sluice.rollout.{event.type}",
-        "subject": event.revision,
+        "type": f"dev.sluice.{kind}",
+        "subject": event.subject or event.revision,
         "time": event.time.astimezone(UTC).isoformat().replace("+00:00", "Z"),
         "datacontenttype": "application/json",
         "data": {"namespace": namespace, "deployment": name, **details},

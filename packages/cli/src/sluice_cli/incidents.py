@@ -42,6 +42,8 @@ def show_incident(target: Target, name: str, output: Output) -> None:
         print_json(incident_to_dict(incident))
         return
     console.print(_render_incident(incident))
+    if link := incident.status.runbook:
+        console.print(f"runbook: {link}", markup=False, soft_wrap=True)
     for words in suggest_commands(incident):
         console.print(f"next: {target.format_command(*words)}", markup=False, soft_wrap=True)
 

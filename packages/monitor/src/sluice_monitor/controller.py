@@ -27,6 +27,7 @@ from sluice_ledger.interface import Ledger
 from sluice_monitor.deployment import list_ledger_revisions
 from sluice_monitor.reconciler import Reconciler, Watched
 from sluice_monitor.retraining.retrainer import Retrainer
+from sluice_monitor.runbook import RUNBOOK
 from sluice_monitor.skew.skew_watcher import SkewResources
 from sluice_monitor.watcher import Poll
 
@@ -51,6 +52,8 @@ class ControllerSettings:
     """A longer interval, for when nothing has changed in `QUIET_PASSES` passes."""
     feature_sources: tuple[str, ...] | None = None
     """Prefixes of the locations from which skew checks may read. None allows all."""
+    runbook: str = RUNBOOK
+    """The runbook for deployments that do not specify one."""
 
 
 class MonitorController:
@@ -133,8 +136,9 @@ class MonitorController:
 
     def _start(self, namespace: str) -> Reconciler:
         ledger = self._ledger.in_namespace(namespace)
+        settings = self._settings
         return Reconciler(
-            self._api, ledger, self._retrainer, self._settings.poll_seconds, self._skew
+            self._api, ledger, self._retrainer, settings.poll_seconds, self._skew, settings.runbook
         )
 
     def _list(self, kind: Kind) -> list[Object]:

@@ -22,6 +22,7 @@ from sluice_monitor.assessment import Assessment
 from sluice_monitor.causes import drop_ended, hide_known, list_causes, merge_causes
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.finding import Finding
+from sluice_monitor.runbook import RUNBOOK, format_link
 
 WARNING, INFO = "warning", "info"
 MAX_QUIET: Final = timedelta(days=1)
@@ -42,6 +43,8 @@ class Observation:
     found: Assessment
     now: datetime
     retraining: tuple[TimelineEntry, ...] = ()
+    runbook: str = RUNBOOK
+    """The runbook for a deployment that does not specify one."""
 
 
 def list_uncovered(latest: Incident | None, seen: Observation) -> tuple[Finding, ...]:
@@ -68,6 +71,9 @@ def advance(incident: Incident, previous: Incident | None, seen: Observation) ->
         seen = replace(seen, found=hide_known(seen.found, status.dismissed))
     if status.state is not IncidentState.CLOSED:
         status = _follow(status, incident.spec.revision, previous, seen)
+        section = next(iter(status.signals), "signals")
+        link = format_link(seen.deployment.spec, seen.runbook, section)
+        status = status.model_copy(update={"runbook": link})
     status = status.model_copy(update={"signal_names": ",".join(status.signals)})
     return _take_actions(status, incident, seen)
 

@@ -47,6 +47,11 @@ class IncidentLog:
         latest = self._latest
         return latest if latest and latest.status.state is not IncidentState.CLOSED else None
 
+    @property
+    def recent(self) -> tuple[Incident, ...]:
+        """The last two incidents, because one pass can close the first and open the second."""
+        return tuple(one for one in (self._previous, self._latest) if one)
+
     def refresh(self) -> bool:
         """Reload the open incident, which users can edit.
 

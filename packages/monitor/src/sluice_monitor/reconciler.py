@@ -17,6 +17,7 @@ from sluice_monitor.clearance import assess_clearance
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation
 from sluice_monitor.incident_log import IncidentLog
+from sluice_monitor.notifications import update_events
 from sluice_monitor.retraining.backtests import BacktestRunner
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
 from sluice_monitor.skew.skew_watcher import SkewResources, SkewWatcher
@@ -51,7 +52,9 @@ class Reconciler:
         retrainer: Retrainer | None,
         poll_seconds: float,
         resources: SkewResources,
+        runbook: str,
     ) -> None:
+        self._runbook = runbook
         self._api, self._ledger, self._retrainer = api, ledger, retrainer
         self.watcher = Watcher(ledger, poll_seconds)
         self.skew = SkewWatcher(ledger, resources)
@@ -104,14 +107,19 @@ class Reconciler:
         retraining = RetrainingView()
         if self._retrainer:
             retraining = self._retrainer.reconcile(body, runs, incidents.open, now)
-        entries = retraining.entries
         incidents.update(
-            Observation(deployment=deployment, found=found, now=now, retraining=entries)
+            Observation(
+                deployment=deployment,
+                found=found,
+                now=now,
+                retraining=retraining.entries,
+                runbook=self._runbook,
+            )
         )
         if not is_enabled:
             self._remove(deployment)
             return
-        status = self._write_status(deployment, found, incidents.open, retraining, poll)
+        status = self._write_status(deployment, found, incidents, retraining, poll)
         self.watched = Watched(
             namespace=deployment.namespace,
             name=deployment.name,
@@ -125,7 +133,7 @@ class Reconciler:
         self,
         deployment: Deployment,
         found: Assessment,
-        incident: Incident | None,
+        incidents: IncidentLog,
         retraining: RetrainingView,
         poll: Poll,
     ) -> MonitorStatus:
@@ -136,8 +144,11 @@ class Reconciler:
             self._written_at = -RENEWAL_SECONDS
         built = build_status(deployment, found, self.watcher.state, self._status, poll.now)
         more = {
-            "incident": incident.metadata.name if incident else "",
+            "incident": incidents.open.metadata.name if incidents.open else "",
             "retraining": retraining.message,
+            "events": update_events(
+                self._status.events, deployment, incidents.recent, retraining.failures, poll.now
+            ),
         }
         status = MonitorStatus.model_validate(dict(built) | more)
         is_same = status == self._status.model_copy(update={"checked_at": poll.now})

@@ -14,7 +14,7 @@ from prometheus_client import CollectorRegistry
 from sluice_core.api.status import MAX_NOTIFICATIONS, ModelDeploymentStatus, NotificationStatus
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.laptop.home import NAMESPACE
@@ -279,3 +279,36 @@ def test_without_receivers_the_status_does_not_mention_notifications(tmp_path):
     local = Installation.at(tmp_path).roll_back()
     status = local.home.objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)["status"]
     assert "otification" not in json.dumps(status)
+
+
+def report_events(local, *types):
+    """Write events as the monitor does, given their types from the oldest to the newest."""
+    about = {"time": local.now.isoformat(), "subject": "churn-1", "reason": "Decay"}
+    events = [{"id": f"msg_{n}", "type": kind, **about} for n, kind in enumerate(types)]
+    metadata = {"name": NAME, "namespace": NAMESPACE}
+    body = local.home.objects.apply(
+        MODEL_MONITOR, {"metadata": metadata, "spec": {"deployment": NAME}}
+    )
+    status = {"state": "Alarm", "events": events[::-1]}
+    local.home.objects.replace_status(MODEL_MONITOR, {**body, "status": status})
+    return local.run(1)
+
+
+def test_events_of_the_monitor_are_signed_and_sent_once_across_an_outage_and_restarts(local, hook):
+    local.wants("1").until(Phase.HEALTHY).deliver()
+    hook.status = 503
+    report_events(local, "incident_opened").deliver().restart()
+    hook.status = 200
+    report_events(local, "incident_opened", "training_failed").deliver().run(1).restart()
+    local.run(1).deliver()
+    events = [Webhook(KEY).verify(one.body, one.headers) for one in hook.accepted[2:]]
+    assert [(one["type"], one["subject"], one["data"]["reason"]) for one in events] == [
+        ("dev.sluice.incident.opened", "churn-1", "Decay"),
+        ("dev.sluice.training.failed", "churn-1", "Decay"),
+    ]
+
+
+def test_a_monitor_cannot_report_a_rollout(local, hook):
+    local.wants("1").until(Phase.HEALTHY).deliver()
+    report_events(local, "rolled_back", "incident_closed").deliver()
+    assert list_types(hook) == ["started", "promoted", "closed"]

@@ -165,7 +165,7 @@ MODEL_MONITOR = Resource(
     status=MonitorStatus,
     plural="modelmonitors",
     short_name="mmon",
-    columns=(  # the operator reads State and Message
+    columns=(  # the operator reads State, Message and Last-Event
         Column(name="State", path=".status.state"),
         Column(name="Revision", path=".status.revision"),
         Column(name="Rows", path=".status.rows", type="integer"),
@@ -175,6 +175,7 @@ MODEL_MONITOR = Resource(
         _AGE,
         Column(name="Message", path=".status.message", wide=True),
         Column(name="Retraining", path=".status.retraining", wide=True),
+        Column(name="Last-Event", path=".status.events[0].id", wide=True),
     ),
 )
 INCIDENT = Resource(

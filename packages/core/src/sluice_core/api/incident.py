@@ -93,6 +93,8 @@ class IncidentStatus(StatusModel):
     """`warning`, or `info` if the change barely affects the model. It never decreases."""
     owner: Line = ""
     """Recipient of the alerts."""
+    runbook: Annotated[str, Field(max_length=2048)] = ""
+    """Link to the instructions for the first signal."""
     summary: Line = ""
     """The change and its impact, as of when the severity was set or Decay was added."""
     signals: tuple[Word, ...] = Field(default=(), max_length=16)

@@ -8,13 +8,14 @@ from pydantic import Field
 
 from sluice_core.api.base import ApiModel, ObjectMeta, StatusModel
 from sluice_core.api.scalars import Name
-from sluice_core.api.status import ConditionStatus, Count, Instant, Line, Word
+from sluice_core.api.status import ConditionStatus, Count, Instant, Line, Text, Word
 
 MAX_COLUMNS = 30
 MAX_POINTS = 48
 MAX_MEASURES = 4
 MAX_SEGMENTS = 50
 MAX_EARLIER = 6
+MAX_EVENTS = 12
 MAX_SKEW_EXAMPLES = 5
 NOT_PROVEN = "NotProven"
 """Reason of an Unknown condition whose signal is suspected, but not yet proven."""
@@ -247,6 +248,36 @@ class DriftPoint(StatusModel):
     """Whether an input had drifted."""
 
 
+class MonitorEventType(StrEnum):
+    """What a notification from the monitor reports."""
+
+    INCIDENT_OPENED = "incident_opened"
+    INCIDENT_WORSENED = "incident_worsened"
+    INCIDENT_CLOSED = "incident_closed"
+    TRAINING_FAILED = "training_failed"
+
+
+class MonitorEvent(StatusModel):
+    """An event that the operator sends to the deployment's receivers."""
+
+    id: Word = ""
+    """ID of the event."""
+    type: Word = ""
+    """incident_opened, incident_worsened, incident_closed or training_failed."""
+    time: Instant | None = None
+    """Time of the event."""
+    subject: Word = ""
+    """Name of the Incident or TrainingRun, if there is one."""
+    revision: Word = ""
+    """The stable revision."""
+    model: Word = ""
+    """Name and version of its model for display."""
+    reason: Word = ""
+    """Stable identifier of the cause, such as `Decay` or `Refused`."""
+    message: Text = ""
+    """Description of the event."""
+
+
 class MonitorSpec(ApiModel):
     """The monitored deployment. Its `spec.monitor` holds the settings."""
 
@@ -282,6 +313,10 @@ class MonitorStatus(StatusModel):
     """Name of the open Incident."""
     retraining: Line = ""
     """Current state of retraining."""
+    events: tuple[MonitorEvent, ...] = Field(
+        default=(), max_length=MAX_EVENTS, exclude_if=operator.not_
+    )
+    """The latest events for notifications, newest first."""
     inputs: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_COLUMNS)
     """Input columns. Those in alarm are first, then by change times importance."""
     input_count: Count = 0

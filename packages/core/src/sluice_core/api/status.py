@@ -451,7 +451,9 @@ class NotificationStatus(StatusModel):
     id: Word = ""
     """ID of the event, which is the same for every receiver and retry."""
     type: Word = ""
-    """started, waiting, promoted, rolled_back, failed, recommended or not_recommended."""
+    """The event type, such as promoted, rolled_back or incident_opened."""
+    subject: Word = Field(default="", exclude_if=lambda name: not name)
+    """The Incident or TrainingRun, for an event of the monitor."""
     time: Instant | None = None
     """Time of the decision."""
     attempt: Count = 0
@@ -820,6 +822,8 @@ class ModelDeploymentStatus(StatusModel):
     """Registry models: the alias's version, and which outcomes were written back."""
     notifications: tuple[NotificationStatus, ...] = Field(default=(), max_length=MAX_NOTIFICATIONS)
     """Undelivered notifications, oldest first."""
+    last_monitor_event: Word = Field(default="", exclude_if=lambda name: not name)
+    """ID of the monitor's last event that was added to `notifications`."""
     stream: StreamStatus | None = None
     """State and lag of the consumers of `spec.stream`."""
     governance: GovernanceStatus | None = None

@@ -43,7 +43,13 @@ from sluice_monitor.retraining.runs import (
     sort_runs,
     update_status,
 )
-from sluice_monitor.retraining.timeline import build_entries, format_exhausted, format_idle
+from sluice_monitor.retraining.timeline import (
+    Failure,
+    build_entries,
+    format_exhausted,
+    format_idle,
+    list_failures,
+)
 from sluice_monitor.retraining.verdict import find_verdict, find_version
 
 CLOCK_SKEW: Final = timedelta(minutes=5)
@@ -70,6 +76,18 @@ class RetrainingView:
     """All retraining entries so far for the timeline of the open incident."""
     is_exhausted: bool = False
     """Whether the open incident has used all its runs without a promotion."""
+    failures: tuple[Failure, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Outcome:
+    """What one step has done."""
+
+    message: str = ""
+    blocker: str = ""
+    """A lasting reason why a trigger gets no run."""
+    unreadable: str = ""
+    """Why the project's inputs cannot be read."""
 
 
 class Retrainer:
@@ -96,23 +114,26 @@ class Retrainer:
         """Take the next step for one deployment, without waiting for a run."""
         if not runs and not _is_configured(deployment):
             return RetrainingView()
-        seen, message, blocker = _observe(deployment, (), incident, now), "", ""
+        seen, done = _observe(deployment, (), incident, now), _Outcome()
         try:
             seen = replace(seen, runs=sort_runs(map(Run.parse, runs)))
             seen = replace(seen, runs=[self._follow(deployment, seen, run) for run in seen.runs])
             self._prune(seen)
             if policy.list_waiting(seen.runs):
-                message = self._serve_waiting(deployment, seen)
+                done = _Outcome(self._serve_waiting(deployment, seen))
             elif _is_configured(deployment):
-                message, blocker = self._request_run(deployment, seen)
+                done = self._request_run(deployment, seen)
         except (AlreadyExistsError, ConflictError, NotFoundError):
-            message = "A run was modified concurrently; checking again"
+            done = _Outcome("A run was modified concurrently; checking again")
         except (SluiceError, OSError) as error:
-            message = f"Cannot retrain: {error}"
-        entries = tuple(build_entries(seen, blocker))
-        if policy.is_exhausted(seen) and not policy.has_promoted_run(seen):
-            return RetrainingView(format_exhausted(seen), entries, is_exhausted=True)
-        return RetrainingView(message, entries)
+            done = _Outcome(f"Cannot retrain: {error}")
+        is_exhausted = policy.is_exhausted(seen) and not policy.has_promoted_run(seen)
+        return RetrainingView(
+            message=format_exhausted(seen) if is_exhausted else done.message,
+            entries=tuple(build_entries(seen, done.blocker)),
+            is_exhausted=is_exhausted,
+            failures=tuple(list_failures(seen, done.unreadable)),
+        )
 
     def close(self) -> None:
         """Stop the tasks that cannot outlive this process."""
@@ -177,12 +198,12 @@ class Retrainer:
             uid = run.body["metadata"]["uid"]
             self._api.delete(TRAINING_RUN, namespace_of(run.body), run.name, uid=uid)
 
-    def _request_run(self, deployment: Object, seen: Observation) -> tuple[str, str]:
-        """Request an automatic run if one is due. Return a message and any lasting blocker."""
+    def _request_run(self, deployment: Object, seen: Observation) -> _Outcome:
+        """Request an automatic run if one is due."""
         if wait := policy.find_wait(seen):
-            return f"No new run: {wait}", ""
+            return _Outcome(f"No new run: {wait}")
         if not policy.needs_fingerprints(seen):
-            return format_idle(seen), ""
+            return _Outcome(format_idle(seen))
         last = seen.started[-1].status.number if seen.started else 0
         occasion = (
             *(deployment["metadata"]["uid"], seen.generation, last),
@@ -190,15 +211,15 @@ class Retrainer:
         )
         report = self._checks.read(deployment, seen.retraining, occasion, seen.now)
         if report is None:
-            return "Checking data, code, packages and parameters for changes", ""
+            return _Outcome("Checking data, code, packages and parameters for changes")
         if report.fingerprints is None:
             blocker = f"the project's inputs cannot be read; `sluice monitor {seen.name}` says why"
-            return f"Cannot retrain: {report.message}", blocker
+            return _Outcome(f"Cannot retrain: {report.message}", blocker, report.message)
         proposal = policy.propose_run(seen, report.fingerprints)
         if isinstance(proposal, str):
-            return f"No new run: {proposal}" if proposal else format_idle(seen), proposal
+            return _Outcome(f"No new run: {proposal}" if proposal else format_idle(seen), proposal)
         run = create_run(self._api, deployment, proposal, seen.runs)
-        return self._serve_waiting(deployment, replace(seen, runs=[*seen.runs, run])), ""
+        return _Outcome(self._serve_waiting(deployment, replace(seen, runs=[*seen.runs, run])))
 
     def _serve_waiting(self, deployment: Object, seen: Observation) -> str:
         run, *others = policy.list_waiting(seen.runs)

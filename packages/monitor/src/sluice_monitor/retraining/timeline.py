@@ -1,13 +1,65 @@
-"""Describes runs for the incident timeline and the monitor status."""
+"""Describes runs for the incident timeline, the monitor status and notifications."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
 
 from sluice_core.api.incident import TimelineEntry
+from sluice_core.api.trainingrun import TrainingState
 from sluice_core.text import format_time
 
 from sluice_monitor.retraining import policy
 from sluice_monitor.retraining.policy import Observation
 from sluice_monitor.retraining.runs import Run
+
+_FAILURES: Final = {
+    TrainingState.FAILED: "failed",
+    TrainingState.REFUSED: "was refused",
+    TrainingState.INTERRUPTED: "was interrupted",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Failure:
+    """A reason why retraining has not produced a model."""
+
+    reason: str
+    occasion: str
+    """Equal for as long as the failure is the same one."""
+    at: datetime | None
+    message: str
+    run: str = ""
+
+
+def list_failures(seen: Observation, unreadable: str) -> Iterator[Failure]:
+    """Yield the current failures. `unreadable` is why the project's inputs cannot be read."""
+    ended = [run for run in seen.started if run.status.finished_at][-1:]
+    for run in ended:
+        if result := _FAILURES.get(run.status.state):
+            yield Failure(
+                reason=run.status.state,
+                occasion=run.name,
+                at=run.status.finished_at,
+                message=f"Run {run.name} {result}: {run.status.message}",
+                run=run.name,
+            )
+    if policy.is_exhausted(seen) and not policy.has_promoted_run(seen):
+        last = policy.list_incident_runs(seen)[-1]
+        yield Failure(
+            reason="RetrainingExhausted",
+            occasion=seen.incident_name,
+            at=last.settled_at,
+            message=format_exhausted(seen),
+            run=last.name,
+        )
+    if unreadable:
+        yield Failure(
+            reason="InputsUnreadable",
+            occasion=" ".join((seen.incident_name, *(run.name for run in ended))),
+            at=seen.now,
+            message=f"Cannot retrain: {unreadable}",
+        )
 
 
 def build_entries(seen: Observation, blocker: str) -> Iterator[TimelineEntry]:

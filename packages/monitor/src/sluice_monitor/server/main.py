@@ -68,6 +68,7 @@ def _build_replica(settings: Settings) -> Replica:
         namespaces=settings.namespaces,
         poll_seconds=settings.poll_seconds,
         feature_sources=settings.feature_sources,
+        runbook=settings.runbook_url,
     )
 
     def build_controller(api: KubernetesApi) -> MonitorController:

@@ -21,7 +21,7 @@ from sluice_core.text import format_message, to_one_line
 from typing_extensions import override
 
 from sluice_monitor.controller import Watched
-from sluice_monitor.server.settings import RUNBOOK
+from sluice_monitor.runbook import RUNBOOK, format_link
 
 STATES: Final = ("Ok", "Unverified", "Suspected", "Alarm", "Waiting", "Unknown")
 FAMILIES: Final = {
@@ -119,7 +119,7 @@ class MonitorCollector(Collector):
             "namespace": watched.namespace,
             "deployment": watched.name,
             "owner": _clean(watched.spec.owner),
-            "runbook": to_one_line(watched.spec.runbook) or f"{self.runbook}#{section.lower()}",
+            "runbook": format_link(watched.spec, self.runbook, section),
             "flags": f"--namespace {watched.namespace}" if self.flags is None else self.flags,
         }
 

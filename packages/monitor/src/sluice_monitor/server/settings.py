@@ -2,12 +2,12 @@
 
 import socket
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_core.controller.settings import Port, StringList
 
-RUNBOOK: Final = "docs/operations/runbook.md"
+from sluice_monitor.runbook import RUNBOOK
 
 
 class Settings(BaseModel):
