@@ -21,7 +21,7 @@ class LabelSource(Part):
     schedule: str = ""
     """Replaces `labelImport.schedule`."""
     args: tuple[str, ...] = ()
-    """Further options, such as `--correct` or `--source=catalog=lake`."""
+    """Further options, such as `--deployment=risk` or `--source=catalog=lake`."""
 
 
 class LabelImportValues(Part):

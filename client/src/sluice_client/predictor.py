@@ -82,10 +82,10 @@ class _Base(Generic[Http]):
         )
 
     def _label(
-        self, request: Prediction | str | int, label: Any, row: int, correct: bool
+        self, request: Prediction | str | int, label: Any, row: int, correct: bool, shared: bool
     ) -> Exchange[Submission]:
         fields = {"label": label, "correction": correct}
-        return self._submit("label", request, row, fields)
+        return self._submit("label", request, row, fields, shared)
 
     def _event(
         self,
@@ -94,12 +94,18 @@ class _Base(Generic[Http]):
         value: float,
         event_id: str | int,
         row: int,
+        shared: bool,
     ) -> Exchange[Submission]:
         fields = {"event_id": format_id(event_id, "event_id"), "name": name, "value": value}
-        return self._submit("event", request, row, fields)
+        return self._submit("event", request, row, fields, shared)
 
     def _submit(
-        self, kind: str, request: Prediction | str | int, row: int, fields: Mapping[str, Any]
+        self,
+        kind: str,
+        request: Prediction | str | int,
+        row: int,
+        fields: Mapping[str, Any],
+        shared: bool,
     ) -> Exchange[Submission]:
         if isinstance(request, Prediction):
             if request.fallback:
@@ -119,7 +125,9 @@ class _Base(Generic[Http]):
                     code="EmptyValue",
                 )
             record[name] = plain
-        result = yield from submit(self._ledger, kind, record)
+        result = yield from submit(
+            self._ledger, kind, {**record, "deployment": "*" if shared else self.name}
+        )
         if result.unmatched:
             # The text is constant, so that Python shows it once for each line of the application.
             warnings.warn(
@@ -206,7 +214,13 @@ class Predictor(_Base[httpx.Client]):
         return self._run(self._model.describe())
 
     def label(
-        self, request: Prediction | str | int, label: Any, *, row: int = 0, correct: bool = False
+        self,
+        request: Prediction | str | int,
+        label: Any,
+        *,
+        row: int = 0,
+        correct: bool = False,
+        shared: bool = False,
     ) -> Submission:
         """Send the true outcome for a prediction. Sending it twice is safe.
 
@@ -215,12 +229,13 @@ class Predictor(_Base[httpx.Client]):
             label: A class of the model, or a number for a regression.
             row: With a request ID, the record's position in that request.
             correct: Whether to replace an earlier label that differs.
+            shared: Whether the label also judges other deployments that use this request ID.
 
         Raises:
             InvalidInputError: The label is not a class of the model, or conflicts with an earlier
                 label.
         """
-        return self._run(self._label(request, label, row, correct))
+        return self._run(self._label(request, label, row, correct, shared))
 
     def event(
         self,
@@ -230,6 +245,7 @@ class Predictor(_Base[httpx.Client]):
         *,
         event_id: str | int,
         row: int = 0,
+        shared: bool = False,
     ) -> Submission:
         """Send a business event that followed a prediction, such as a purchase.
 
@@ -239,11 +255,12 @@ class Predictor(_Base[httpx.Client]):
             value: The value of the event, such as the revenue.
             event_id: A unique ID, such as the order number. Sending an ID twice is safe.
             row: With a request ID, the record's position in that request.
+            shared: Whether the event also counts for other deployments that use this request ID.
 
         Raises:
             InvalidInputError: The event is invalid, or its ID belongs to a different event.
         """
-        return self._run(self._event(request, name, value, event_id, row))
+        return self._run(self._event(request, name, value, event_id, row, shared))
 
     def close(self) -> None:
         """Close the connections."""
@@ -318,10 +335,16 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
         return await self._run(self._model.describe())
 
     async def label(
-        self, request: Prediction | str | int, label: Any, *, row: int = 0, correct: bool = False
+        self,
+        request: Prediction | str | int,
+        label: Any,
+        *,
+        row: int = 0,
+        correct: bool = False,
+        shared: bool = False,
     ) -> Submission:
         """Send the true outcome for a prediction. See `Predictor.label`."""
-        return await self._run(self._label(request, label, row, correct))
+        return await self._run(self._label(request, label, row, correct, shared))
 
     async def event(
         self,
@@ -331,9 +354,10 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
         *,
         event_id: str | int,
         row: int = 0,
+        shared: bool = False,
     ) -> Submission:
         """Send a business event that followed a prediction. See `Predictor.event`."""
-        return await self._run(self._event(request, name, value, event_id, row))
+        return await self._run(self._event(request, name, value, event_id, row, shared))
 
     async def aclose(self) -> None:
         """Close the connections."""

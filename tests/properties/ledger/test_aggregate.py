@@ -54,10 +54,11 @@ def stored(known: ExistingRows, written: CommitRows) -> None:
     for _, p in written.predictions:
         answer = Answer(p.deployment, p.prediction, p.mirrored, DAY, TICK)
         known.answers.setdefault(RowKey(p.request_id, p.row), {})[p.revision] = answer
-    for _, one in written.labels:
-        known.labels[RowKey(one.request_id, one.row)] = one.label
-    for one in written.corrections:
-        known.labels[RowKey(one.request_id, one.row)] = one.label
+    for (request, row, scope), owner in written.assigned.items():
+        if scope in (labels := known.labels.get(RowKey(request, row), {})):
+            labels[owner] = labels.pop(scope)
+    for one in (*(one for _, one in written.labels), *written.corrections):
+        known.add_label(one.request_id, one.row, written.find_scope(one), one.label)
     for _, e in written.events:
         event = KpiEventValue(RowKey(e.request_id, e.row), e.name, e.value)
         known.events[e.event_id] = event
@@ -67,7 +68,7 @@ def stored(known: ExistingRows, written: CommitRows) -> None:
 def copied(known: ExistingRows) -> ExistingRows:
     return ExistingRows(
         answers={key: dict(by) for key, by in known.answers.items()},
-        labels=dict(known.labels),
+        labels={key: dict(by) for key, by in known.labels.items()},
         events=dict(known.events),
         events_about={key: list(events) for key, events in known.events_about.items()},
     )
@@ -111,7 +112,10 @@ def test_pairs_and_arms_sum_to_the_final_true_counts(history):
         both = [key for key, by in known.answers.items() if {first, second} <= by.keys()]
         labelled = [key for key in both if key in known.labels]
         expected = Counter(
-            tuple(known.answers[key][by].prediction != known.labels[key] for by in (first, second))
+            tuple(
+                known.answers[key][by].prediction != known.find_label(key, "churn")
+                for by in (first, second)
+            )
             for key in labelled
         )
         assert counted(done, pair) == (

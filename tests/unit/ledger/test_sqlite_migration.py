@@ -69,6 +69,13 @@ def counts(found: CohortOutcomes) -> tuple[int, int, int]:
     return found.matured, found.labelled, found.wrong
 
 
+def test_earlier_labels_count_for_every_deployment(old):
+    with SqliteLedger(old, lambda: BEGIN + HOUR) as ledger:
+        ledger.append_predictions([answered("r1", "other-a", deployment="other")])
+        assert ledger.arm_outcomes("other", "other-a", 0).total == 1
+        assert ledger.take_labels([truth("r1")]).known == 1
+
+
 def test_pairs_continue_from_the_previous_cursor(old):
     with SqliteLedger(old, lambda: BEGIN + HOUR) as ledger:
         assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 150) == PairedOutcomes(

@@ -234,3 +234,19 @@ def test_the_exit_code_reports_labels_that_may_be_too_late(tmp_path, options, ag
     command = ["label", str(file), "--exit-code", f"--home={tmp_path}", *options]
     with pytest.warns(SluiceWarning):
         assert CliRunner().invoke(app, command).exit_code == code
+
+
+def test_rows_name_their_deployment_or_get_the_default(site):
+    site.ledger.append_predictions([answered("r0", "other-a", deployment="other")])
+    site.add(("r0", 1, 1))
+    assert "`deployment`" in site.fail("RecordsRejected")
+    assert site.load(deployment="churn") == Submission(new=1)
+    query = (
+        "SELECT request_id, label, '' AS deployment, 1 AS at FROM outcome"
+        " UNION ALL SELECT request_id, 0, 'other', 1 FROM outcome"
+    )
+    assert site.load(query=query, watermark="at", deployment="churn") == Submission(
+        new=1, duplicate=1
+    )
+    assert site.labels == {0: 1}
+    assert site.ledger.arm_outcomes("other", "other-a", 0).wrong == 1

@@ -168,3 +168,18 @@ def test_labelled_predictions_include_those_of_batches(client, ledger):
     client.label(["r0", "b0"], [1, 0])
     assert read_labels(client) == ["1", "0"]
     assert len(client.labelled_predictions("churn", "churn-a.batch")) == 1
+
+
+def test_labels_and_events_count_for_the_deployment_that_they_name(client, ledger, tmp_path):
+    ledger.append_predictions([answered(one, "other-a", deployment="other") for one in IDS])
+    with raises(sluice.InvalidInputError, "RecordsRejected", "churn and other"):
+        client.label("r0", 1)
+    client.label("r0", 1, deployment="churn")
+    client.label("r1", 0, deployment="*")
+    (path := tmp_path / "labels.csv").write_text("request_id,label,deployment\nr2,1,\nr2,0,other\n")
+    assert client.import_labels(path, deployment="churn", correct=True).new == 2
+    assert read_labels(client) == ["1", "0", "1"]
+    assert client.labelled_predictions("other", "other-a").label.tolist() == ["0", "0"]
+    for name, value in (("churn", 2), ("other", 5)):
+        client.event("r0", "rating", value, deployment=name)
+        assert client.event_totals(name, f"{name}-a", "rating").total == value

@@ -80,6 +80,7 @@ _DISTRUST = "CERTIFICATE_VERIFY_FAILED"
 _UNTRUSTED = f"set {CA_FILE} to a file with the CA that signed the ledger's certificate"
 _TOKEN_ADVICE = f"provide a valid token in {TOKEN_VARIABLE} or in the file at {TOKEN_FILE_VARIABLE}"
 _UNREACHED = "check that the ledger is running and reachable; it is safe to retry"
+_UNKNOWN_DEPLOYMENT = "deployment: Extra inputs are not permitted"
 _UNKNOWN_BY = "by: Extra inputs are not permitted"
 _UNKNOWN_ROW_SUBJECT = "row_subject: Extra inputs are not permitted"
 _UNKNOWN_SEGMENTS = "segments: Extra inputs are not permitted"
@@ -414,6 +415,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
             raise self._outdated_error("cannot store the subject of a row")
         if any(one.reason == _UNKNOWN_BY for one in taken.refused):
             raise self._outdated_error("cannot store the author of a label")
+        if any(_UNKNOWN_DEPLOYMENT in one.reason for one in taken.refused):
+            raise self._outdated_error("cannot store the deployment of a label or an event")
         return taken
 
     def _outdated_error(self, lack: str) -> OutdatedServiceError:
@@ -527,7 +530,8 @@ def _parse_namespace(query: str) -> str:
 def _to_dict(record: Record) -> dict[str, Any]:
     """Convert a record to a dict, omitting empty fields that an older service would reject."""
     plain = {name: getattr(record, name) for name in record.__dataclass_fields__}
-    for name in ("correction", "by", "segments", "subject", "row_subject"):
+    optional = ("deployment",) if isinstance(record, Label | KpiEvent) else ()
+    for name in ("correction", "by", "segments", "subject", "row_subject", *optional):
         if not plain.get(name, True):
             del plain[name]
     if "segments" in plain:

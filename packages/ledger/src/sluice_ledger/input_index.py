@@ -18,6 +18,8 @@ from pydantic_core import from_json, to_json
 from sluice_ledger.aggregate.commit_rows import CommitRows
 from sluice_ledger.batch import ALL_ROWS
 from sluice_ledger.recorded_inputs import InputBlock
+from sluice_ledger.records import SHARED
+from sluice_ledger.scopes import covers
 from sluice_ledger.snapshot import OWNED, Execute, Rows
 
 Key = tuple[str, int]
@@ -110,19 +112,35 @@ class InputIndex:
 
     def write_labels(self, commit: CommitRows, places: Places) -> None:
         """Copy a commit's labels and corrections, given the blocks of their rows."""
-        self._change_labels(_DELETE_LABELS, commit.impossible, self.locate(commit.impossible))
+        dropped = self.locate(key[:2] for key in commit.dropped)
+        self._delete_labels(commit.dropped, dropped)
         if not places:
             return
-        self.add_labels([(*one[1:4], one[5]) for one in commit.list_label_rows()], places)
+        self.add_labels([(*one[1:4], *one[5:]) for one in commit.list_label_rows()], places)
         # A correction is a new label to the ledger if the original one has expired.
         late = (one for _, one in commit.labels if one.correction)
-        latest = {(one.request_id, one.row): one for one in (*late, *commit.corrections)}
-        self._change_labels(_DELETE_LABELS, latest, places)
-        self.add_labels([(*key, one.label, one.by) for key, one in latest.items()], places)
+        latest = {
+            (one.request_id, one.row, commit.find_scope(one)): one
+            for one in (*late, *commit.corrections)
+        }
+        self._delete_labels(latest, places)
+        self.add_labels(
+            [(*key[:2], one.label, one.by, key[2]) for key, one in latest.items()], places
+        )
 
     def add_labels(self, labels: Rows, places: Places) -> None:
-        """Store each request ID, row, label and author, unless the row has a label."""
-        self._change_labels(_ADD_LABELS, labels, places)
+        """Store each request ID, row, label and author in its scope, unless the row has a label."""
+        by_scope = defaultdict(list)
+        for *label, scope in labels:
+            by_scope[scope].append(label)
+        for scope in sorted(by_scope, reverse=True):  # the labels of single deployments come first
+            self._change_labels(_ADD_LABELS, by_scope[scope], places, scope)
+
+    def _delete_labels(self, keys: Collection[tuple[str, int, str]], places: Places) -> None:
+        for scope in {key[2] for key in keys}:
+            self._change_labels(
+                _DELETE_LABELS, [key[:2] for key in keys if key[2] == scope], places, scope
+            )
 
     def erase(self, keys: Iterable[Key]) -> int:
         """Delete rows or whole requests from their blocks, and return the number of rows."""
@@ -196,9 +214,14 @@ class InputIndex:
         return requests
 
     def _change_labels(
-        self, statement: str, labels: Iterable[Sequence[Any]], places: Places
+        self, statement: str, labels: Iterable[Sequence[Any]], places: Places, scope: str = SHARED
     ) -> None:
-        placed = [(place, one) for one in labels for place in places.get((one[0], one[1]), ())]
+        placed = [
+            (place, one)
+            for one in labels
+            for place in places.get((one[0], one[1]), ())
+            if covers(scope, place[1])
+        ]
         owners = dict(place for place, _ in placed)
         changed = self.run(statement, [(block, *one) for (block, _), one in placed])
         for deployment, count in Counter(owners[block] for (block,) in changed).items():

@@ -4,6 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+SHARED = "*"
+"""As the deployment of a label or an event, every deployment that predicts its row."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prediction:
@@ -49,6 +52,9 @@ class Label:
     """The source of the label, such as the name of a reviewer."""
     subject: str | None = None
     """Identifies the person that the request is about, for erasure."""
+    deployment: str = ""
+    """The deployment that the label judges, or `SHARED`. By default, it is the one that predicted
+    the row, and the label is rejected if there are several."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,6 +110,8 @@ class KpiEvent:
     """When it happened, in seconds since the epoch (UTC)."""
     subject: str | None = None
     """Identifies the person that the request is about, for erasure."""
+    deployment: str = ""
+    """The only deployment for which the event counts. By default, it counts for all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

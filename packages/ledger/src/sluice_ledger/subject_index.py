@@ -20,7 +20,7 @@ from datetime import date
 from functools import cached_property
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, RowKey
+from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, LabelKey, RowKey
 from sluice_ledger.aggregate.segment_sums import add_waiting
 from sluice_ledger.aggregate.tally import find_pairs, identify_pair
 from sluice_ledger.archive_keys import hash_keys
@@ -28,7 +28,7 @@ from sluice_ledger.batch import ALL_ROWS, RecordBatch, RequestSubject, sha256_di
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.input_index import InputIndex, Places
 from sluice_ledger.namespaces import SEPARATOR, KeyResolver
-from sluice_ledger.records import Prediction
+from sluice_ledger.records import SHARED, Prediction
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.subject_keys import SubjectKeys, load_keys
 
@@ -176,7 +176,7 @@ class SubjectIndex(ABC):
         requests = {one.request_id for one in rows}
         self.resolver.keep_holders(requests)
         answers = self._delete_predictions(rows)
-        labelled = set(map(RowKey._make, self.delete("label", rows)))
+        labelled = set(map(LabelKey._make, self.delete("label", rows, "deployment")))
         reviewed = self.delete("review", rows)
         for table in (*self.DIALECT.copies, "unsampled", "held_outcome"):
             self.delete(table, rows)
@@ -254,11 +254,12 @@ def _drop_erased(
     ]
 
 
-def _drop_waiting_pairs(answers: Answers, labelled: set[RowKey]) -> CommitRows:
+def _drop_waiting_pairs(answers: Answers, labelled: set[LabelKey]) -> CommitRows:
     rows = CommitRows()
-    for key in answers.keys() - labelled:
-        for two in find_pairs(answers[key]):
+    for key, own in answers.items():
+        for two in find_pairs(own):
             pair, day = identify_pair(two)
-            rows.waiting[pair, day] -= 1
-            add_waiting(rows.segments, two, day, -1)
+            if labelled.isdisjoint(LabelKey(*key, scope) for scope in (pair.deployment, SHARED)):
+                rows.waiting[pair, day] -= 1
+                add_waiting(rows.segments, two, day, -1)
     return rows

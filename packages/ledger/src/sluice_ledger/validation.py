@@ -102,6 +102,7 @@ SegmentKey = Annotated[_PlainKey, AfterValidator(_reject_nul)]
 SegmentName = Annotated[_PlainSegment, AfterValidator(_reject_nul)]
 _ShortName = Annotated[str, Field(min_length=1, max_length=MAX_NAME_BYTES // 4)]
 """A character has at most four bytes in UTF-8."""
+_Scope = Annotated[str, Field(pattern=r"^(\*|[A-Za-z0-9][-\w.]*)?$", max_length=MAX_NAME_LENGTH)]
 Row = Annotated[int, Field(ge=0, le=MAX_ROW)]
 Number = Annotated[float, Field(allow_inf_nan=False)]
 
@@ -147,6 +148,9 @@ class LabelRecord(_Record):
     by: Annotated[str, Field(max_length=MAX_NAME_LENGTH), AfterValidator(_reject_nul)] = ""
     subject: Subject | None = None
     """Identifies the person that the request is about, for erasure. Only its digest is stored."""
+    deployment: _Scope = ""
+    """The deployment that the label judges, or `*` for all. By default, it is the one that
+    predicted the row, and the label is rejected if there are several."""
 
 
 class TargetRecord(_Record):
@@ -170,6 +174,8 @@ class KpiEventRecord(_Record):
     at: Number
     subject: Subject | None = None
     """Identifies the person that the request is about, for erasure. Only its digest is stored."""
+    deployment: _Scope = ""
+    """The only deployment for which the event counts. By default, it counts for all."""
 
 
 class SummaryFields(_Record):

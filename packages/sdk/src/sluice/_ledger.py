@@ -38,7 +38,14 @@ class Outcomes(ClientBase):
 
     @public
     def label(
-        self, request_id: Any, label: Any, *, row: Any = 0, correct: bool = False, by: str = ""
+        self,
+        request_id: Any,
+        label: Any,
+        *,
+        row: Any = 0,
+        correct: bool = False,
+        by: str = "",
+        deployment: str = "",
     ) -> Submission:
         """Submit the true outcomes of predictions. Submitting a label twice is safe.
 
@@ -52,6 +59,8 @@ class Outcomes(ClientBase):
             row: The zero-based position in a request with several rows.
             correct: Whether to replace earlier labels that differ.
             by: The name of the labeller.
+            deployment: The deployment that the labels judge, or `*` for all. It is required if
+                several deployments have predicted the same request IDs.
 
         Raises:
             InvalidInputError: The arguments cannot be matched, and nothing was stored. Or some
@@ -61,13 +70,20 @@ class Outcomes(ClientBase):
         from sluice.services.installation.ledger_access import open_target_ledger
         from sluice.services.labels.outcomes import build_labels, submit_labels
 
-        labels = build_labels(request_id, label, row, correct=correct, by=by)
+        labels = build_labels(request_id, label, row, correct=correct, by=by, deployment=deployment)
         with open_target_ledger(self._target, "label") as ledger:
             return submit_labels(ledger, labels)
 
     @public
     def event(
-        self, request_id: Any, name: str, value: Any = 1.0, *, event_id: Any = None, row: Any = 0
+        self,
+        request_id: Any,
+        name: str,
+        value: Any = 1.0,
+        *,
+        event_id: Any = None,
+        row: Any = 0,
+        deployment: str = "",
     ) -> Submission:
         """Submit business events that followed predictions, for a `BusinessKPI` gate.
 
@@ -80,6 +96,8 @@ class Outcomes(ClientBase):
             event_id: A unique ID for each event. The default is derived from the request and
                 `name`, so specify IDs if a later call can add events to the same requests.
             row: The zero-based position in a request with several rows.
+            deployment: The only deployment for which the events count. By default, they count
+                for all.
 
         Raises:
             InvalidInputError: The arguments cannot be matched, a value is not a number, or an
@@ -88,7 +106,7 @@ class Outcomes(ClientBase):
         from sluice.services.installation.ledger_access import open_target_ledger
         from sluice.services.labels.outcomes import build_events, submit_events
 
-        events = build_events(request_id, name, value, row, event_id)
+        events = build_events(request_id, name, value, row, event_id, deployment)
         with open_target_ledger(self._target, "label") as ledger:
             self._wait_for_recording()
             return submit_events(ledger, events, has_ids=event_id is not None)
@@ -105,12 +123,14 @@ class Outcomes(ClientBase):
         watermark: str = "",
         source: Mapping[str, Any] | None = None,
         full: bool = False,
+        deployment: str = "",
     ) -> Submission:
         """Submit the labels in a table, like `sluice ledger label`.
 
         Args:
             path: A file, folder, glob pattern or URL, in any format that training reads. The table
-                has the columns `request_id`, `label` and optionally `row`.
+                has the columns `request_id`, `label` and optionally `row` and
+                `deployment`.
             correct: Whether to replace earlier labels that differ.
             encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
             incremental: Whether to stream a table of any size, and skip what earlier calls have
@@ -120,6 +140,8 @@ class Outcomes(ClientBase):
                 rows are read from a database, and they replace earlier labels.
             source: Further keys of a project's `source`, such as `{"catalog": "lake"}`.
             full: Whether to read and submit all rows again.
+            deployment: The deployment that the labels judge, or `*` for all. It is required if
+                several deployments have predicted the same request IDs.
 
         Raises:
             InvalidInputError: A line is invalid, and nothing was stored. Or some labels are not
@@ -136,22 +158,31 @@ class Outcomes(ClientBase):
             is_name = source and not source.keys().isdisjoint(("catalog", "repo"))
             keys = format_source(fspath(path) if is_name else _locate(path), source, query)
             table = run.parse_label_source(keys, encoding)
-            request = run.LabelImport(source=table, watermark=watermark, correct=correct, full=full)
+            request = run.LabelImport(
+                source=table, watermark=watermark, correct=correct, full=full, deployment=deployment
+            )
             with open_target_ledger(self._target, "label") as ledger, blame_file():
                 return run.to_submission(run.import_labels(ledger, request))
         with blame_file():
-            labels, doubtful = read_labels(_locate(path), encoding, correct=correct)
+            labels, doubtful = read_labels(
+                _locate(path), encoding, correct=correct, deployment=deployment
+            )
         with open_target_ledger(self._target, "label") as ledger:
             return submit_labels(ledger, [one.record for one in labels], doubtful)
 
     @public
-    def import_events(self, path: PathLike, *, encoding: str | None = None) -> Submission:
+    def import_events(
+        self, path: PathLike, *, encoding: str | None = None, deployment: str = ""
+    ) -> Submission:
         """Submit the business events in a table, like `sluice ledger event`.
 
         Args:
             path: A file, folder, glob pattern or URL, in any format that training reads. The table
-                has the columns `event_id`, `request_id`, `name`, `value` and optionally `row`.
+                has the columns `event_id`, `request_id`, `name`, `value` and optionally `row` and
+                `deployment`.
             encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            deployment: The only deployment for which the events count. By default, they count
+                for all.
 
         Raises:
             InvalidInputError: A line is invalid, and nothing was stored. Or some events conflict
@@ -162,7 +193,7 @@ class Outcomes(ClientBase):
         from sluice.services.labels.outcomes import submit_events
 
         with blame_file():
-            events = [one.record for one in read_events(_locate(path), encoding)]
+            events = [one.record for one in read_events(_locate(path), encoding, deployment)]
         with open_target_ledger(self._target, "label") as ledger:
             self._wait_for_recording()
             return submit_events(ledger, events, has_ids=True)

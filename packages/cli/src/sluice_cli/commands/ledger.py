@@ -44,10 +44,19 @@ def label(  # noqa: PLR0913 - one argument for each option
     file: Annotated[
         str,
         typer.Argument(
-            help="table with request_id, label and optionally row (zero-based) and subject"
+            help="table with request_id, label and optionally row (zero-based), subject and"
+            " deployment"
         ),
     ],
     *,
+    deployment: Annotated[
+        str,
+        typer.Option(
+            metavar="NAME",
+            help="deployment that the labels judge, or '*' for all; required if several"
+            " deployments use the same request IDs",
+        ),
+    ] = "",
     correct: Annotated[
         bool, typer.Option("--correct", help="replace earlier labels that differ")
     ] = False,
@@ -111,12 +120,14 @@ def label(  # noqa: PLR0913 - one argument for each option
         from sluice.services.labels.incremental import run
 
         table = run.parse_label_source(parse_source_options(file, source, query), encoding)
-        request = run.LabelImport(source=table, watermark=watermark, correct=correct, full=full)
+        request = run.LabelImport(
+            source=table, watermark=watermark, correct=correct, full=full, deployment=deployment
+        )
         if every is not None:
             run.import_repeatedly(target, ledger, print_text, request, every)
         unused = run.import_once(target, ledger, print_text, request)
     else:
-        labels, doubtful = read_labels(file, encoding, correct=correct)
+        labels, doubtful = read_labels(file, encoding, correct=correct, deployment=deployment)
         unused = submit_labels(target, ledger, print_text, labels, doubtful)
     raise typer.Exit(CONTRADICTED if exit_code and unused else 0)
 
@@ -128,10 +139,14 @@ def event(
     file: Annotated[
         str,
         typer.Argument(
-            help="table with event_id, request_id, name, value and optionally row and subject"
+            help="table with event_id, request_id, name, value and optionally row, subject and"
+            " deployment"
         ),
     ],
     *,
+    deployment: Annotated[
+        str, typer.Option(metavar="NAME", help="count the events only for this deployment")
+    ] = "",
     encoding: EncodingOption = None,
     exit_code: ExitCodeOption = False,
     ledger: LedgerOption = None,
@@ -146,5 +161,6 @@ def event(
 
     from sluice_cli.output import print_text
 
-    contradicting = submit_events(target, ledger, print_text, read_events(file, encoding))
+    events = read_events(file, encoding, deployment)
+    contradicting = submit_events(target, ledger, print_text, events)
     raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)

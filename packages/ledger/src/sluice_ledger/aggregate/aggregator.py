@@ -6,6 +6,7 @@ Duplicates are dropped here and distinguished from conflicts. `Tally` counts wha
 import zlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import cache, partial
 
 from sluice_ledger.aggregate.commit_rows import (
@@ -13,6 +14,7 @@ from sluice_ledger.aggregate.commit_rows import (
     Conflict,
     ExistingRows,
     KpiEventValue,
+    LabelKey,
     LedgerPosition,
     NewBlock,
     RowKey,
@@ -33,7 +35,8 @@ from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal
 from sluice_ledger.label_parser import is_impossible, is_lacked_class, labels_agree
 from sluice_ledger.pair_log import USER_BUCKETS
-from sluice_ledger.records import KpiEvent, Label, Prediction
+from sluice_ledger.records import SHARED, KpiEvent, Label, Prediction
+from sluice_ledger.scopes import UNASSIGNED, choose_scope, covers, refuse_ambiguous, strip_namespace
 from sluice_ledger.ticks import NEW_USER
 
 
@@ -135,16 +138,14 @@ class Aggregator:
         if self._is_erased(one):
             return "erased"
         key = build_key((one.request_id, one.row))
-        answers = self._existing.answers.get(key)
-        if not answers:
-            if key in self._existing.labels:
-                self.early_labels[self._namespace] += 1
-            self._drop_impossible_label(key, one)
-        elif kept := answers.get(one.revision):
+        answers = self._existing.answers.get(key, {})
+        if kept := answers.get(one.revision):
             refused = Conflict(
                 "prediction", key, one.revision, kept.prediction, one.prediction, one.at
             )
             return self._compare(refused)
+        if key in self._existing.labels and not self._existing.select_answers(key, one.deployment):
+            self._meet_early_labels(key, one)
         seen = self._accept(one)
         day, tick = self._position.day, self._position.tick
         arrived = (one.deployment, one.prediction, one.mirrored, day, tick)
@@ -165,56 +166,126 @@ class Aggregator:
             self.rows.visits.add(key)
         return seen
 
-    def _drop_impossible_label(self, key: RowKey, first: Prediction) -> None:
-        """Record a label as a conflict if it arrived before its prediction and proves invalid."""
-        label = self._existing.labels.get(key)
-        by = first.deployment, first.revision
-        if label is not None and is_impossible(label, by, self._existing.parsers):
-            del self._existing.labels[key]
-            self._update_review(key, None)
-            self.rows.impossible[key] = self._tally.last
-            self.rows.unread_conflicts.append(Conflict("label", key, "", "", label, first.at))
+    def _meet_early_labels(self, key: RowKey, first: Prediction) -> None:
+        """Give a deployment's first prediction of a row the label that has waited for it."""
+        labels, own = self._existing.labels[key], first.deployment
+        is_first = not self._existing.answers.get(key)
+        scopes = (own, strip_namespace(own), UNASSIGNED, *[SHARED] * is_first)
+        if not (early := [one for one in dict.fromkeys(scopes) if one in labels]):
+            return
+        self.early_labels[self._namespace] += 1
+        for scope in early:
+            is_superseded = scope not in {own, SHARED} and own in labels
+            if is_superseded or is_impossible(
+                labels[scope], (own, first.revision), self._existing.parsers
+            ):
+                self._drop_label(key, scope, first)
+            elif scope not in {own, SHARED}:
+                labels[own] = labels.pop(scope)
+                self.rows.assigned[LabelKey(*key, scope)] = own
+
+    def _drop_label(self, key: RowKey, scope: str, first: Prediction) -> None:
+        """Delete an early label, and record it as a conflict unless an equal one remains."""
+        label = self._existing.labels[key].pop(scope)
+        self.rows.dropped[LabelKey(*key, scope)] = self._tally.last
+        if (kept := self._existing.find_label(key, first.deployment)) is None:
+            self._update_reviews(key, SHARED if scope == SHARED else first.deployment, None)
+        if kept != label:
+            self.rows.unread_conflicts.append(
+                Conflict("label", key, "", kept or "", label, first.at)
+            )
 
     def _add_label(self, one: Label, index: int) -> str:
         if self._is_erased(one):
             return "erased"
         key = build_key((one.request_id, one.row))
-        answers = self._existing.answers.get(key, {})
-        answered_by = [(answer.deployment, by) for by, answer in answers.items()]
-        parsers = list(map(self._existing.parsers.get, answered_by))
-        is_unknown = not answers and key not in self._existing.recorded
-        refusal = find_refusal(
-            one, index, parsers, answered_only=self._answered_only and is_unknown
-        )
-        if refusal and not any(self._is_lacked(one.label, by) for by in answered_by):
+        users, stored = self._existing.list_users(key), self._existing.labels.get(key, {})
+        if (scope := choose_scope(one, users, stored)) is None:
+            if all(self._is_known(key, user, one) for user in users):
+                return "known"
+            self._refused.append(refuse_ambiguous(one, index, users))
+            return "refused"
+        if refusal := self._check_label(key, scope, one, index):
             self._refused.append(refusal)
             return "refused"
-        is_drawn = bool(one.by) and key in self._existing.drawn
-        kept = self._existing.drawn[key] if is_drawn else self._existing.labels.get(key)
-        if kept is not None and labels_agree(kept, one.label, parsers):
+        return self._apply_in_scope(key, scope, one)
+
+    def _apply_in_scope(self, key: RowKey, scope: str, one: Label) -> str:
+        stored = self._existing.labels.get(key, {})
+        if scope == UNASSIGNED and any(self._is_known(key, other, one) for other in stored):
+            return "known"
+        # A shared label must agree with the own labels of the deployments, or correct them.
+        fates = {
+            self._apply_label(key, own, one)
+            for own in [*stored] * (scope == SHARED)
+            if own != SHARED
+        }
+        if "contradicting" in fates:
+            return "contradicting"
+        fate = self._apply_label(key, scope, one)
+        return "corrected" if "corrected" in fates else fate
+
+    def _check_label(self, key: RowKey, scope: str, one: Label, index: int) -> Refusal | None:
+        answered_by = self._list_judged(key, scope)
+        parsers = list(map(self._existing.parsers.get, answered_by))
+        is_required = self._answered_only and not self._is_recorded(key, scope)
+        refusal = find_refusal(one, index, parsers, answered_only=is_required)
+        return (
+            refusal
+            if refusal and not any(self._is_lacked(one.label, by) for by in answered_by)
+            else None
+        )
+
+    def _apply_label(self, key: RowKey, scope: str, one: Label) -> str:
+        place, answered_by = LabelKey(*key, scope), self._list_judged(key, scope)
+        is_drawn = bool(one.by) and place in self._existing.drawn
+        kept = self._existing.drawn[place] if is_drawn else self._existing.find_label(key, scope)
+        if self._agree(kept, one.label, answered_by):
             return "known"
         if kept is not None and not one.correction:
             self.rows.conflicts.append(Conflict("label", key, "", kept, one.label, one.at))
             return "contradicting"
+        number, one = self._next_number(), _set_scope(one, scope)
         if is_drawn:  # see `rollout_reviews`
-            self._next_number()
-            self._existing.drawn[key], self.rows.review_labels[key] = one.label, one
-        elif kept is None:
-            self.rows.labels.append((self._next_number(), one))
-            self._update_review(key, one)
-            self._tally.count_label(key, one.label)
-            self._unanswered += is_unknown
-            self._unpredicted.check(one.label, answered_by)
-        else:
-            self._next_number()
+            self._existing.drawn[place], self.rows.review_labels[place] = one.label, one
+            return "new" if kept is None else "corrected"
+        if scope not in self._existing.labels.get(key, ()):
+            self.rows.labels.append((number, one))
+        self._update_reviews(key, scope, one)
+        if kept is not None:
             self.rows.corrections.append(one)
-            self._update_review(key, one)
-            self._tally.count_correction(key, one.label)
-        return "new" if kept is None else "corrected"
+            self._tally.count_correction(key, scope, one.label)
+            return "corrected"
+        self._tally.count_label(key, scope, one.label)
+        self._unanswered += not (answered_by or self._is_recorded(key, scope))
+        self._unpredicted.check(one.label, answered_by)
+        return "new"
 
-    def _update_review(self, key: RowKey, label: Label | None) -> None:
-        if key in self._existing.queued:
-            self.rows.review_labels[key] = label
+    def _list_judged(self, key: RowKey, scope: str) -> list[tuple[str, str]]:
+        """Return the deployment and revision of each prediction that a scope covers."""
+        answers = self._existing.answers.get(key, {}).items()
+        return [(one.deployment, by) for by, one in answers if scope in {SHARED, one.deployment}]
+
+    def _is_recorded(self, key: RowKey, scope: str) -> bool:
+        return any(covers(scope, owner) for _, owner in self._existing.recorded.get(key, ()))
+
+    def _is_known(self, key: RowKey, scope: str, one: Label) -> bool:
+        kept = self._existing.find_label(key, scope)
+        return self._agree(kept, one.label, self._list_judged(key, scope))
+
+    def _agree(self, kept: str | None, label: str, by: Sequence[tuple[str, str]]) -> bool:
+        return kept is not None and labels_agree(
+            kept, label, [*map(self._existing.parsers.get, by)]
+        )
+
+    def _update_reviews(self, key: RowKey, scope: str, label: Label | None) -> None:
+        for deployment in self._existing.reviewed.get(key, ()):
+            place = LabelKey(*key, deployment)
+            if (
+                self._existing.is_in_scope(key, scope, deployment)
+                and place not in self._existing.drawn
+            ):
+                self.rows.review_labels[place] = label
 
     def _expect_labels(self) -> UnpredictedLabels:
         words = self._existing.words
@@ -225,14 +296,17 @@ class Aggregator:
     def _add_event(self, one: KpiEvent) -> str:
         if self._is_erased(one):
             return "erased"
-        new = KpiEventValue(RowKey(one.request_id, one.row), one.name, float(one.value))
+        new = KpiEventValue(
+            RowKey(one.request_id, one.row), one.name, float(one.value), one.deployment or SHARED
+        )
         if kept := self._existing.events.get(one.event_id):
+            is_covered = not one.deployment or covers(kept.deployment, one.deployment)
+            texts = (_format_event(own, with_scope=not is_covered) for own in (kept, new))
             return self._compare(
-                Conflict(
-                    "event", new.key, one.event_id, _format_event(kept), _format_event(new), one.at
-                )
+                Conflict("event", new.key, one.event_id, next(texts), next(texts), one.at)
             )
-        self._unanswered += not self._existing.answers.get(new.key)
+        answers = self._existing.answers.get(new.key, {}).values()
+        self._unanswered += not any(covers(new.deployment, own.deployment) for own in answers)
         self.rows.events.append((self._next_number(), one))
         self._existing.events[one.event_id] = new
         self._tally.count_event(new)
@@ -261,12 +335,17 @@ def _find_unjoined(existing: ExistingRows, batches: Sequence[RecordBatch]) -> se
     return single - existing.list_requests()
 
 
+def _set_scope(one: Label, scope: str) -> Label:
+    return one if one.deployment == scope else replace(one, deployment=scope)
+
+
 def _to_contradiction(one: Conflict) -> Contradiction:
     return Contradiction(
         request_id=one.key.request_id, row=one.key.row, kept=one.kept, refused=one.refused
     )
 
 
-def _format_event(event: KpiEventValue) -> str:
+def _format_event(event: KpiEventValue, *, with_scope: bool) -> str:
     """Describe an event. SQLite stores -0.0 as 0.0, so both must read the same."""
-    return f"{event.key.request_id}[{event.key.row}] {event.name}={event.value + 0.0!r}"
+    text = f"{event.key.request_id}[{event.key.row}] {event.name}={event.value + 0.0!r}"
+    return f"{text} for {event.deployment}" if with_scope else text

@@ -1,8 +1,8 @@
 """Value types for what a commit reads and writes: numbered rows and their aggregates."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from datetime import date
 from functools import partial
 from itertools import chain
@@ -11,7 +11,8 @@ from typing import NamedTuple
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.monitoring import ReviewReason
-from sluice_ledger.records import KpiEvent, Label, Prediction
+from sluice_ledger.records import SHARED, KpiEvent, Label, Prediction
+from sluice_ledger.scopes import UNASSIGNED
 
 
 class LedgerPosition(NamedTuple):
@@ -31,6 +32,19 @@ class RowKey(NamedTuple):
 
     request_id: str
     row: int
+
+
+class LabelKey(NamedTuple):
+    """A row with the scope of one of its labels, or with the deployment of its review."""
+
+    request_id: str
+    row: int
+    deployment: str
+
+
+def identify_label(label: Label) -> LabelKey:
+    """Return the key of a label whose `deployment` is its scope."""
+    return LabelKey(label.request_id, label.row, label.deployment)
 
 
 class Answer(NamedTuple):
@@ -72,6 +86,7 @@ class KpiEventValue(NamedTuple):
     key: RowKey
     name: str
     value: float
+    deployment: str = SHARED
 
 
 class Conflict(NamedTuple):
@@ -91,7 +106,8 @@ class ExistingRows:
     """The stored data for the rows that incoming records refer to."""
 
     answers: dict[RowKey, dict[str, Answer]] = field(default_factory=dict)
-    labels: dict[RowKey, str] = field(default_factory=dict)
+    labels: dict[RowKey, dict[str, str]] = field(default_factory=dict)
+    """The labels of each row by scope. See `sluice_ledger.scopes`."""
     events: dict[str, KpiEventValue] = field(default_factory=dict)
     events_about: dict[RowKey, list[KpiEventValue]] = field(default_factory=dict)
     parsers: Mapping[tuple[str, str], LabelParser] = field(default_factory=dict)
@@ -102,23 +118,50 @@ class ExistingRows:
     """
     erased: Mapping[str, Collection[int]] = field(default_factory=dict)
     """The erased rows of each request, which may be `ALL_ROWS`."""
-    recorded: Collection[tuple[str, int]] = ()
-    """The rows of incoming labels that have recorded inputs, which can outlive predictions."""
-    queued: set[RowKey] = field(default_factory=set)
-    """Rows in the review queue whose label may change."""
-    drawn: dict[RowKey, str | None] = field(default_factory=dict)
-    """The reviewer's label of each row that was drawn for a rollout. They are not in `queued`."""
+    recorded: Mapping[tuple[str, int], Sequence[tuple[int, str]]] = field(default_factory=dict)
+    """The blocks and deployments that have recorded the inputs of incoming labels. These can
+    outlive predictions."""
+    reviewed: dict[RowKey, set[str]] = field(default_factory=dict)
+    """The deployments that have each row in their review queue."""
+    drawn: dict[LabelKey, str | None] = field(default_factory=dict)
+    """The reviewer's label of each row that was drawn for a rollout."""
     users: Mapping[str, bytes] = field(default_factory=dict)
     """The keyed digest of each `Prediction.subject`."""
     visits: dict[tuple[bytes, str], int] = field(default_factory=dict)
     """The tick of the latest prediction, by subject digest and deployment."""
 
-    def add_review(self, key: RowKey, reason: str, label: str | None) -> None:
+    def add_label(self, request: str, row: int, scope: str, label: str) -> None:
+        """Add a stored label."""
+        self.labels.setdefault(RowKey(request, row), {})[scope] = label
+
+    def add_review(self, key: LabelKey, reason: str, label: str | None) -> None:
         """Add a row of the review queue."""
+        self.reviewed.setdefault(RowKey(key.request_id, key.row), set()).add(key.deployment)
         if reason == ReviewReason.ROLLOUT:
             self.drawn[key] = label
-        else:
-            self.queued.add(key)
+
+    def find_label(self, key: RowKey, scope: str) -> str | None:
+        """Return the label that counts for a deployment, or the one that has another scope."""
+        if not (labels := self.labels.get(key)):
+            return None
+        return labels.get(scope, None if scope == UNASSIGNED else labels.get(SHARED))
+
+    def is_in_scope(self, key: RowKey, scope: str, deployment: str) -> bool:
+        """Return whether the row's label with this scope counts for a deployment."""
+        if scope == SHARED:
+            return deployment not in self.labels.get(key, ())
+        return scope == deployment
+
+    def select_answers(self, key: RowKey, scope: str) -> dict[str, Answer]:
+        """Return the predictions that the row's label with this scope judges."""
+        answers = self.answers.get(key, {}).items()
+        return {by: one for by, one in answers if self.is_in_scope(key, scope, one.deployment)}
+
+    def list_users(self, key: RowKey) -> set[str]:
+        """Return the deployments that have a prediction, a review or recorded inputs of a row."""
+        users = {one.deployment for one in self.answers.get(key, {}).values()}
+        recorded = (deployment for _, deployment in self.recorded.get(key, ()))
+        return users.union(recorded, self.reviewed.get(key, ()))
 
     def add_event(self, event_id: str, event: KpiEventValue) -> None:
         """Add a stored event, unless it has been loaded already."""
@@ -294,12 +337,15 @@ class CommitRows:
     events: list[tuple[int, KpiEvent]] = field(default_factory=list)
     conflicts: list[Conflict] = field(default_factory=list)
     unread_conflicts: list[Conflict] = field(default_factory=list)
-    """Labels that arrived before their prediction and turned out to be invalid."""
-    impossible: dict[RowKey, int] = field(default_factory=dict)
-    """The rows of `unread_conflicts`, each with the last sequence number that is affected."""
+    """Labels that arrived before their prediction and turned out to be invalid or superseded."""
+    dropped: dict[LabelKey, int] = field(default_factory=dict)
+    """The labels to delete, each with the last sequence number that is affected."""
+    assigned: dict[LabelKey, str] = field(default_factory=dict)
+    """The deployment that each early label now belongs to."""
     corrections: list[Label] = field(default_factory=list)
+    """Labels that replace an earlier one. Those that override a shared one are in `labels` too."""
     completions: list[Completion] = field(default_factory=list)
-    review_labels: dict[RowKey, Label | None] = field(default_factory=dict)
+    review_labels: dict[LabelKey, Label | None] = field(default_factory=dict)
     """The new label of each review queue row whose label this commit changes."""
     arm_changes: list[AccuracyChange] = field(default_factory=list)
     pair_changes: list[PairChange] = field(default_factory=list)
@@ -326,17 +372,27 @@ class CommitRows:
     """Labelled served predictions, by cohort, label and whether they were wrong."""
 
     def list_label_rows(self) -> list[tuple[object, ...]]:
-        """Return the rows of the table `label`, without the labels that proved invalid."""
+        """Return the rows of the table `label`, without the labels that were dropped."""
         return [
-            (number, one.request_id, one.row, one.label, one.at, one.by)
+            (number, one.request_id, one.row, one.label, one.at, one.by, self.find_scope(one))
             for number, one in self.labels
-            if not self.impossible
-            or number > self.impossible.get(RowKey(one.request_id, one.row), 0)
+            if not self.dropped or number > self.dropped.get(identify_label(one), 0)
         ]
+
+    def describe(self, label: Label) -> dict[str, object]:
+        """Return the fields of an accepted label, with its final scope."""
+        return {**asdict(label), "deployment": self.find_scope(label)}
+
+    def find_scope(self, label: Label) -> str:
+        """Return the scope that an accepted label has at the end of the commit."""
+        if not self.assigned:
+            return label.deployment
+        return self.assigned.get(identify_label(label), label.deployment)
 
     def list_event_rows(self) -> list[tuple[object, ...]]:
         """Return the rows of the table `event`."""
         return [
-            (number, one.event_id, one.request_id, one.row, one.name, one.value, one.at)
+            (number, one.event_id, one.request_id, one.row, one.name, one.value, one.at, scope)
             for number, one in self.events
+            for scope in (one.deployment or SHARED,)
         ]

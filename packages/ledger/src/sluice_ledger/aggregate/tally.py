@@ -35,6 +35,7 @@ from sluice_ledger.aggregate.commit_rows import (
 from sluice_ledger.aggregate.segment_sums import find_cohort_sums, identify_cohort
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser, is_right
+from sluice_ledger.scopes import covers
 
 _OUTCOMES = {
     (False, False): Outcome(same=1),
@@ -66,7 +67,8 @@ class Tally:
         for other, old in answers.items():
             if old.deployment == new.deployment:
                 pair = _build_pair(new.deployment, other, revision)
-                self._count_pair(pair, {other: old, revision: new}, self.existing.labels.get(key))
+                label = self.existing.find_label(key, new.deployment)
+                self._count_pair(pair, {other: old, revision: new}, label)
         if key in self.existing.labels or key in self.existing.events_about:
             self.join_prediction(key, revision, new)
         answers[revision] = new
@@ -87,7 +89,7 @@ class Tally:
 
     def join_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
         """Count a new prediction with the label and the events that arrived before it."""
-        label = self.existing.labels.get(key)
+        label = self.existing.find_label(key, new.deployment)
         if label is not None:
             self._count_labelled(key, revision, new, label)
             for other, old in self.existing.answers.get(key, {}).items():
@@ -98,10 +100,10 @@ class Tally:
         for event in self.existing.events_about.get(key, ()):
             self._join_event(revision, new, event, is_new=True)
 
-    def count_label(self, key: RowKey, label: str) -> None:
-        """Count the first label of a row."""
-        self.existing.labels[key] = label
-        answers = self.existing.answers.get(key, {})
+    def count_label(self, key: RowKey, scope: str, label: str) -> None:
+        """Count the first label that the deployments in a scope have for a row."""
+        self.existing.labels.setdefault(key, {})[scope] = label
+        answers = self.existing.select_answers(key, scope)
         wrong = {by: self._count_labelled(key, by, one, label) for by, one in answers.items()}
         for two in find_pairs(answers) if len(answers) > 1 else ():
             pair, day = identify_pair(two)
@@ -112,10 +114,12 @@ class Tally:
             outcome = _OUTCOMES[wrong[pair.first], wrong[pair.second]]
             self._count_labelled_pair(pair, two, label, outcome)
 
-    def count_correction(self, key: RowKey, label: str) -> None:
+    def count_correction(self, key: RowKey, scope: str, label: str) -> None:
         """Apply a corrected label to the counts, under their original sequence number."""
-        before, self.existing.labels[key] = self.existing.labels[key], label
-        answers = self.existing.answers.get(key, {})
+        before = self.existing.find_label(key, scope)
+        assert before is not None
+        self.existing.labels[key][scope] = label
+        answers = self.existing.select_answers(key, scope)
         for revision, answer in answers.items():
             self._correct_error(revision, answer, before, label)
             was, is_wrong = (self._is_wrong(revision, answer, one) for one in (before, label))
@@ -134,10 +138,12 @@ class Tally:
                 self.rows.labelled[cohort, is_wrong] += 1
                 for total in find_cohort_sums(self.rows.segments, revision, answer):
                     total.wrong += is_wrong - was
-        self._correct_pairs(key, before, label)
+        self._correct_pairs(key, answers, before, label)
 
-    def _correct_pairs(self, key: RowKey, before: str, label: str) -> None:
-        for two in find_pairs(self.existing.answers.get(key, {})):
+    def _correct_pairs(
+        self, key: RowKey, answers: dict[str, Answer], before: str, label: str
+    ) -> None:
+        for two in find_pairs(answers):
             pair, _ = identify_pair(two)
             self._log_label(pair, two, before, label)
             old, new = (self._outcome(pair, two, one) for one in (before, label))
@@ -221,12 +227,14 @@ class Tally:
         self, revision: str, answer: Answer, event: KpiEventValue, *, is_new: bool = False
     ) -> None:
         """Count an event unless the prediction was mirrored. A new prediction starts at 0."""
-        if answer.mirrored:
+        if answer.mirrored or not covers(event.deployment, answer.deployment):
             return
         figure = KpiKey(answer.deployment, revision, event.name)
         self.rows.kpis.setdefault(figure, ValueSum()).add(event.value)
         values = [
-            one.value for one in self.existing.events_about[event.key] if one.name == event.name
+            one.value
+            for one in self.existing.events_about[event.key]
+            if one.name == event.name and covers(one.deployment, answer.deployment)
         ]
         place = (event.key, revision, event.name)
         before = 0.0 if is_new else fsum(values[:-1])

@@ -34,7 +34,7 @@ DO UPDATE SET pairs = segment_waiting.pairs + excluded.pairs
 """
 _REVIEW_LABEL = """
 UPDATE review SET label = :label, labelled_by = :by
-WHERE request_id = :request_id AND row_index = :row
+WHERE request_id = :request_id AND row_index = :row AND deployment = :deployment
 """
 _ACTIVITY = """
 INSERT INTO activity VALUES (:deployment, :revision, 'label', :last, NULL)
@@ -82,8 +82,8 @@ class CountWriter(ABC):
         """Return the stored form of a list of errors."""
 
     @abstractmethod
-    def find_completion(self, key: RowKey, *revisions: str) -> int:
-        """Return the last sequence number among a row's label and these revisions' predictions."""
+    def find_completion(self, key: RowKey, deployment: str, *revisions: str) -> int:
+        """Return the last sequence number among a deployment's first label and its predictions."""
 
     @abstractmethod
     def locate(self, request: str) -> Values:
@@ -188,7 +188,7 @@ class CountWriter(ABC):
     def _write_corrections(self, commit: CommitRows) -> None:
         for arm in commit.arm_changes:
             values = {"deployment": arm.deployment, "revision": arm.revision, "change": arm.change}
-            complete = self.find_completion(arm.key, arm.revision)
+            complete = self.find_completion(arm.key, arm.deployment, arm.revision)
             values |= {"complete": complete, **self.locate(arm.key.request_id)}
             self.execute(_CORRECT_ARM.format(**self.DIALECT), [values])
         for change in commit.pair_changes:
@@ -201,7 +201,7 @@ class CountWriter(ABC):
         self, statement: str, change: PairChange, values: Values, errors: Sequence[PairOfErrors]
     ) -> None:
         pair, (first, second) = change.pair, self._pack_pairs(errors)
-        complete = self.find_completion(change.key, pair.first, pair.second)
+        complete = self.find_completion(change.key, pair.deployment, pair.first, pair.second)
         more = {"errors_1": first, "errors_2": second, "complete": complete}
         more |= self.locate(change.key.request_id)
         self.execute(statement.format(**self.DIALECT), [{**pair._asdict(), **values, **more}])

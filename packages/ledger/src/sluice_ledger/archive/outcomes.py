@@ -1,6 +1,6 @@
 """Separates the labels and events of the sample from all others.
 
-A label names neither its deployment nor its user, so only a lookup shows that it is in the sample.
+A label need not name its deployment or its user, so only a lookup shows that it is in the sample.
 One without a match may be early. It is *held* for some hours, and released by its prediction.
 
 It may also be late, or have a wrong request ID. Recording every unsampled ID would cost as much as

@@ -32,14 +32,14 @@ FROM prediction AS answer CROSS JOIN arrival WHERE NOT mirrored GROUP BY 2, 3, 4
 _LABELLED = """
 INSERT INTO labelled
 SELECT :day, last, {answered}, {known},
-       deployment, revision, COUNT(*), COUNT(*) FILTER (WHERE prediction <> label)
+       answer.deployment, revision, COUNT(*), COUNT(*) FILTER (WHERE prediction <> label)
 FROM prediction AS answer JOIN label USING (request_id, row_index) CROSS JOIN arrival
 WHERE NOT mirrored GROUP BY 2, 3, 4, 5, 6
 """
 _WORTH = """
 INSERT INTO worth
 SELECT :day, last, event.sequence, {answered}, {known},
-       deployment, revision, name, SUM(value) OVER sofar - value, SUM(value) OVER sofar
+       answer.deployment, revision, name, SUM(value) OVER sofar - value, SUM(value) OVER sofar
 FROM prediction AS answer JOIN event USING (request_id, row_index) CROSS JOIN arrival
 WHERE NOT mirrored
 WINDOW sofar AS (
@@ -49,7 +49,7 @@ WINDOW sofar AS (
 _LABELLED_ANSWERS = """
 INSERT INTO labelled_answer
 SELECT GREATEST(answer.day, label.day), GREATEST(answer.sequence, label.sequence), request_id,
-       row_index, deployment, revision, prediction, confidence, answer.at, label
+       row_index, answer.deployment, revision, prediction, confidence, answer.at, label
 FROM prediction AS answer JOIN label USING (request_id, row_index) WHERE NOT mirrored;
 INSERT INTO activity
 SELECT deployment, revision, 'label', MAX(sequence) FROM labelled_answer GROUP BY 1, 2

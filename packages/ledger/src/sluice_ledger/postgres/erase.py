@@ -41,7 +41,9 @@ SELECT :day, decode(subject, 'hex'), request_id, CAST(row_index AS integer) FROM
 ON CONFLICT DO NOTHING
 """
 _ON_DAYS = "request_id {texts} AND day = ANY(CAST(:days AS date[]))"
-_LABELS = f"SELECT request_id, row_index, label, labelled_by FROM label WHERE {_ON_DAYS}"
+_LABELS = (
+    f"SELECT request_id, row_index, label, labelled_by, deployment FROM label WHERE {_ON_DAYS}"
+)
 _LINKS = f"SELECT subject, request_id FROM subject WHERE {_ON_DAYS}"
 _REVIEWED = "SELECT request_id FROM review WHERE request_id {texts}"
 COPY_REVIEW_SUBJECTS = """

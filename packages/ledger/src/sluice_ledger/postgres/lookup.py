@@ -11,6 +11,7 @@ from sluice_ledger.aggregate.commit_rows import (
     Answer,
     ExistingRows,
     KpiEventValue,
+    LabelKey,
     LedgerPosition,
     RowKey,
 )
@@ -18,6 +19,7 @@ from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.postgres.request_index import LOCATED, RequestIndex
 from sluice_ledger.records import Target
+from sluice_ledger.scopes import covers
 from sluice_ledger.snapshot import Rows
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
@@ -36,21 +38,21 @@ SELECT request_id, row_index, revision, deployment, prediction, mirrored, day,
        confidence, at, seen, sequence, segments
 FROM {_OF_ROWS.format("prediction")}
 """
-_LABELS = f"SELECT request_id, row_index, label FROM {_OF_ROWS.format('label')}"
+_LABELS = f"SELECT request_id, row_index, deployment, label FROM {_OF_ROWS.format('label')}"
 _HOLDERS = f"""
 SELECT DISTINCT request_id, namespace
 FROM {_OF_REQUESTS.format("prediction", "")} JOIN deployment_owner USING (deployment)
 """
 _REVIEWS = """
-SELECT request_id, row_index, reason, label
+SELECT request_id, row_index, deployment, reason, label
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN review USING (request_id, row_index)
 """
 _EVENTS_ABOUT = f"""
-SELECT event_id, request_id, row_index, name, value FROM {_OF_ROWS.format("event")}
+SELECT event_id, request_id, row_index, name, value, deployment FROM {_OF_ROWS.format("event")}
 """
 _EVENTS = """
-SELECT event_id, request_id, row_index, name, value
+SELECT event_id, request_id, row_index, name, value, deployment
 FROM unnest(CAST(:events AS text[])) AS asked (event_id) JOIN event USING (event_id)
 """
 _TARGETS = """
@@ -90,10 +92,9 @@ def load_existing_rows(
     keys = {RowKey(one.request_id, one.row) for one in records if one.request_id in stored}
     labelled = {RowKey(one.request_id, one.row) for batch in batches for one in batch.labels}
     answers, labels, events = index.select_rows(keys, _ANSWERS, _LABELS, _EVENTS_ABOUT)
-    found = ExistingRows(
-        answers=_group_answers(answers),
-        labels={RowKey(request, row): label for request, row, label in labels},
-    )
+    found = ExistingRows(answers=_group_answers(answers))
+    for one in labels:
+        found.add_label(*one)
     _load_events(connection, found, batches, events)
     if labelled or found.labels:
         _load_reviews(connection, found, labelled | found.labels.keys())
@@ -124,11 +125,13 @@ def parse_answer(columns: Sequence[Any]) -> Answer:
 def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]) -> None:
     """Load the rows that are in the review queue. Their labels outlive the retention period."""
     values = {"requests": [key.request_id for key in keys], "rows": [key.row for key in keys]}
-    for request, row, reason, label in connection.execute(text(_REVIEWS), values):
-        key = RowKey(request, row)
-        found.add_review(key, reason, label)
-        if label is not None and key not in found.drawn:
-            found.labels.setdefault(key, label)
+    for request, row, deployment, reason, label in connection.execute(text(_REVIEWS), values):
+        found.add_review(key := LabelKey(request, row, deployment), reason, label)
+        has_label = any(
+            covers(one, deployment) for one in found.labels.get(RowKey(request, row), ())
+        )
+        if label is not None and not has_label and key not in found.drawn:
+            found.add_label(*key, label)
 
 
 def _load_events(
@@ -141,8 +144,8 @@ def _load_events(
     ids = [one.event_id for batch in batches for one in batch.events]
     again = connection.execute(text(_EVENTS), {"events": ids}) if ids else ()
     for row in chain(again, about):
-        event_id, request, index, name, value = row
-        found.add_event(event_id, KpiEventValue(RowKey(request, index), name, value))
+        event_id, request, index, *rest = row
+        found.add_event(event_id, KpiEventValue(RowKey(request, index), *rest))
 
 
 def _load_label_parsers(

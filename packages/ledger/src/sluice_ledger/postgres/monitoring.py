@@ -41,7 +41,12 @@ FROM ROWS FROM (json_to_recordset(CAST(:rows AS json)) AS (
     request_id text, "row" integer, deployment text, revision text, prediction text,
     confidence double precision, reason text, at double precision, size integer, inputs text
 )) WITH ORDINALITY AS new
-LEFT JOIN label ON label.request_id = new.request_id AND label.row_index = new.row
+LEFT JOIN LATERAL (
+    SELECT label, labelled_by FROM label
+    WHERE label.request_id = new.request_id AND label.row_index = new.row
+      AND label.deployment IN (new.deployment, '*', '')
+    ORDER BY label.deployment DESC LIMIT 1
+) AS own ON true
 ORDER BY ordinality
 ON CONFLICT (request_id, row_index, deployment) DO UPDATE
 SET inputs = excluded.inputs, size = excluded.size

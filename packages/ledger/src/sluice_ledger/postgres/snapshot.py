@@ -60,7 +60,8 @@ FROM pg_inherits WHERE inhparent = 'label'::regclass AND pg_relation_size(inhrel
 ORDER BY 1 DESC LIMIT 1
 """
 _LATEST_LABELS = """
-SELECT request_id, row_index FROM {} WHERE ctid >= CAST(:tail AS tid) AND sequence > :cursor
+SELECT request_id, row_index, deployment FROM {}
+WHERE ctid >= CAST(:tail AS tid) AND sequence > :cursor
 ORDER BY sequence DESC LIMIT :most
 """
 _TAIL_PAGES = 128
@@ -68,9 +69,11 @@ _TAIL_PAGES = 128
 This number allows for the empty pages that COPY adds in advance."""
 _PREDICTED_BY = """
 SELECT asked.id, asked.place, deployment, revision, sequence
-FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (id, place)
+FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[]), CAST(:scopes AS text[]))
+    AS asked (id, place, scope)
 LEFT JOIN prediction
 ON request_id = asked.id AND row_index = asked.place AND day = ANY(CAST(:days AS date[]))
+AND asked.scope IN (deployment, '*')
 """
 _COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
 
@@ -146,4 +149,5 @@ class PostgresSnapshot(Snapshot):
         requests, rows = [one[0] for one in labels], [one[1] for one in labels]
         index = RequestIndex(self.connection)
         index.find_stored(requests)
-        return self.select(_PREDICTED_BY, {"requests": requests, "rows": rows, "days": index.days})
+        asked = {"requests": requests, "rows": rows, "scopes": [one[2] for one in labels]}
+        return self.select(_PREDICTED_BY, {**asked, "days": index.days})

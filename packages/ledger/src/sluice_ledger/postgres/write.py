@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import date
 from typing import ClassVar
 
@@ -38,14 +38,19 @@ ON CONFLICT DO NOTHING
 """
 _ON_DAYS = "AND day = ANY(CAST(:days AS date[]))"
 _OF_ROW = f"WHERE request_id = :request_id AND row_index = :row {_ON_DAYS}"
-_DELETE_LABEL = f"DELETE FROM label {_OF_ROW}"  # noqa: S608 - built from constants, like the next
-_CORRECTIONS = (
-    f"UPDATE label SET label = :label, at = :at, labelled_by = :by {_OF_ROW}",  # noqa: S608
-    f"UPDATE labelled_answer SET label = :label {_OF_ROW}",  # noqa: S608
+_OF_LABEL = f"{_OF_ROW} AND deployment = :deployment"
+_DELETE_LABEL = f"DELETE FROM label {_OF_LABEL}"  # noqa: S608 - built from constants, like the next
+_ASSIGN_LABEL = f"UPDATE label SET deployment = :owner {_OF_LABEL}"  # noqa: S608
+_CORRECT_LABEL = f"UPDATE label SET label = :label, at = :at, labelled_by = :by {_OF_LABEL}"  # noqa: S608
+_CORRECT_ANSWERS = f"""
+UPDATE labelled_answer SET label = :label {_OF_ROW} AND (
+    deployment = :deployment
+    OR :deployment = '*' AND deployment NOT IN (SELECT deployment FROM label {_OF_ROW})
 )
+"""  # noqa: S608
 _COMPLETION = f"""
 SELECT GREATEST(
-    (SELECT sequence FROM label {_OF_ROW}),
+    (SELECT MIN(sequence) FROM label {_OF_ROW} AND deployment IN (:deployment, '*')),
     (SELECT MAX(sequence) FROM prediction {_OF_ROW} AND revision = ANY(CAST(:revisions AS text[])))
 )
 """  # noqa: S608
@@ -102,8 +107,9 @@ class PostgresWriter(CountWriter):
         return {"days": list({self.day, *self.index.list_days(request)})}
 
     @override
-    def find_completion(self, key: RowKey, *revisions: str) -> int:
+    def find_completion(self, key: RowKey, deployment: str, *revisions: str) -> int:
         values = {**key._asdict(), **self.locate(key.request_id), "revisions": list(revisions)}
+        values["deployment"] = deployment
         return int(self.connection.execute(text(_COMPLETION), values).scalar_one())
 
     @contextmanager
@@ -148,8 +154,13 @@ class PostgresWriter(CountWriter):
             self.execute(_VISITS, [values])
 
     def _write_labels(self, commit: CommitRows) -> None:
-        keys = [{**key._asdict(), **self.locate(key.request_id)} for key in commit.impossible]
+        keys = [{**key._asdict(), **self.locate(key.request_id)} for key in commit.dropped]
         self.execute(_DELETE_LABEL, keys)
+        assigned = [
+            {**key._asdict(), **self.locate(key.request_id), "owner": owner}
+            for key, owner in commit.assigned.items()
+        ]
+        self.execute(_ASSIGN_LABEL, assigned)
         self.insert("label", commit.list_label_rows())
 
     def _write_completions(self, commit: CommitRows) -> None:
@@ -161,8 +172,10 @@ class PostgresWriter(CountWriter):
             for number, key, by, one, label in commit.completions
         ]
         self.insert("labelled_answer", rows)
-        labels = [{**asdict(one), **self.locate(one.request_id)} for one in commit.corrections]
-        for statement in _CORRECTIONS:
+        labels = [
+            {**commit.describe(one), **self.locate(one.request_id)} for one in commit.corrections
+        ]
+        for statement in (_CORRECT_LABEL, _CORRECT_ANSWERS):
             self.execute(statement, labels)
 
 

@@ -18,6 +18,7 @@ from sluice_ledger.aggregate.commit_rows import (
     RowKey,
 )
 from sluice_ledger.aggregate.tally import Tally
+from sluice_ledger.records import SHARED
 from sluice_ledger.sqlite.lookup import ANSWER_COLUMNS, DAY, TICK, Parsers, parse_answer
 from sluice_ledger.sqlite.write import SqliteWriter
 
@@ -104,9 +105,9 @@ def _replay(
             tally.join_prediction(key, text, parse_answer(rest))
             answers[text] = parse_answer(rest)
         elif kind == "label":
-            tally.count_label(key, text)
+            tally.count_label(key, SHARED, text)
         elif kind == "correction":
-            tally.count_correction(key, text)
+            tally.count_correction(key, SHARED, text)
         else:
             tally.count_event(KpiEventValue(key, text, rest[0]))
         tally.rows.waiting.clear()

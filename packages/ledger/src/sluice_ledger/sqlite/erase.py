@@ -17,7 +17,9 @@ from sluice_ledger.sqlite.write import SqliteWriter
 from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
 from sluice_ledger.validation import MAX_ROW
 
-_LABELS = "SELECT request_id, row, label, labelled_by FROM label WHERE request_id {texts}"
+_LABELS = (
+    "SELECT request_id, row, label, labelled_by, deployment FROM label WHERE request_id {texts}"
+)
 _STORED = " UNION ".join(
     f"SELECT request_id FROM {table} WHERE request_id {{texts}}"  # noqa: S608 - constants
     for table in ("prediction", "block", "label", "event")

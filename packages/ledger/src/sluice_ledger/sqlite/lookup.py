@@ -10,6 +10,7 @@ from sluice_ledger.aggregate.commit_rows import (
     Answer,
     ExistingRows,
     KpiEventValue,
+    LabelKey,
     RowKey,
     build_answer,
     build_key,
@@ -34,11 +35,11 @@ _ANSWERS = f"""
 SELECT request_id, row, {ANSWER_COLUMNS}
 FROM {_WANTED.format("prediction", "row")} LEFT JOIN tag USING (sequence)
 """
-_LABELS = f"SELECT request_id, row, label FROM {_WANTED.format('label', 'row')}"
-_REVIEWS = (
-    f"SELECT request_id, row_index, reason, label FROM {_WANTED.format('review', 'row_index')}"
-)
-_EVENTS = "SELECT event_id, request_id, row, name, value FROM"
+_LABELS = f"SELECT request_id, row, deployment, label FROM {_WANTED.format('label', 'row')}"
+_REVIEWS = f"""
+SELECT request_id, row_index, deployment, reason, label FROM {_WANTED.format("review", "row_index")}
+"""
+_EVENTS = "SELECT event_id, request_id, row, name, value, deployment FROM"
 _EVENTS_ABOUT = f"{_EVENTS} {_WANTED.format('event', 'row')}"
 _EVENT = f"{_EVENTS} event WHERE event_id = ?"
 _LATEST_WORDS = 1000
@@ -81,9 +82,10 @@ def load_rows(
     found = ExistingRows(parsers=parsers)
     for one in connection.execute(_ANSWERS).fetchall():
         found.answers.setdefault(build_key(one[:2]), {})[one[2]] = parse_answer(one[3:])
-    found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
-    for request, row, reason, label in connection.execute(_REVIEWS):
-        found.add_review(RowKey(request, row), reason, label)
+    for one in connection.execute(_LABELS):
+        found.add_label(*one)
+    for *key, reason, label in connection.execute(_REVIEWS):
+        found.add_review(LabelKey(*key), reason, label)
     _add_events(found, connection.execute(_EVENTS_ABOUT))
     return found
 
@@ -100,5 +102,5 @@ def _merge_spans(spans: Iterable[tuple[str, int, int]]) -> list[tuple[str, int, 
 
 
 def _add_events(found: ExistingRows, rows: Iterable[Sequence[Any]]) -> None:
-    for event_id, request_id, row, name, value in rows:
-        found.add_event(event_id, KpiEventValue(RowKey(request_id, row), name, value))
+    for event_id, request_id, row, *rest in rows:
+        found.add_event(event_id, KpiEventValue(RowKey(request_id, row), *rest))

@@ -30,6 +30,8 @@ Version 11 had no pair log or counts by true class. They start with the next pre
 Version 12 had no recorded inputs. Their tables start empty.
 
 Version 13 had no archive. Its tables start empty.
+
+Version 14 had no scopes. Its labels and events count for every deployment.
 """
 
 import sqlite3
@@ -50,6 +52,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_12,
     TO_VERSION_13,
     TO_VERSION_14,
+    TO_VERSION_15,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -68,6 +71,7 @@ _TO = {
     12: TO_VERSION_12,
     13: TO_VERSION_13,
     14: TO_VERSION_14,
+    15: TO_VERSION_15,
 }
 
 

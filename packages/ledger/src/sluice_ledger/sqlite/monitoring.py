@@ -27,7 +27,8 @@ _INSERT_REVIEW = """
 INSERT INTO review
 SELECT NULL, :request_id, :row, :deployment, :revision, :prediction, :confidence, :reason, :at,
        label, COALESCE(labelled_by, ''), :size, :inputs
-FROM (SELECT 1) LEFT JOIN label ON request_id = :request_id AND row = :row WHERE true
+FROM (SELECT 1) LEFT JOIN label ON request_id = :request_id AND row = :row
+AND label.deployment IN (:deployment, '*', '') WHERE true ORDER BY label.deployment DESC LIMIT 1
 ON CONFLICT (request_id, row_index, deployment) DO UPDATE
 SET inputs = excluded.inputs, size = excluded.size
 WHERE review.inputs IS NULL AND review.label IS NOT NULL

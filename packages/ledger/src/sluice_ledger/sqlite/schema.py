@@ -21,11 +21,12 @@ from sluice_ledger.sqlite.input_schema import INPUT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
 from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
 from sluice_ledger.sqlite.pair_log_schema import PAIR_LOG_TABLES
+from sluice_ledger.sqlite.scope_schema import SCOPE_TABLES
 from sluice_ledger.sqlite.served_schema import SERVED_TABLES
 from sluice_ledger.sqlite.subject_schema import SUBJECT_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 14
+VERSION = 15
 COUNTS_VERSION = 7
 """The first version that counts on write."""
 
@@ -115,7 +116,7 @@ CREATE TABLE pair (
 TABLES = (
     f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
     f"{NAMESPACE_TABLES}{SERVED_TABLES}{AUDIT_TABLES}{SUBJECT_TABLES}{PAIR_LOG_TABLES}"
-    f"{INPUT_TABLES}{ARCHIVE_TABLES}"
+    f"{INPUT_TABLES}{ARCHIVE_TABLES}{SCOPE_TABLES}"
 )
 
 TO_VERSION_2 = """
@@ -170,3 +171,4 @@ TO_VERSION_11 = SUBJECT_TABLES
 TO_VERSION_12 = PAIR_LOG_TABLES
 TO_VERSION_13 = INPUT_TABLES
 TO_VERSION_14 = ARCHIVE_TABLES
+TO_VERSION_15 = SCOPE_TABLES

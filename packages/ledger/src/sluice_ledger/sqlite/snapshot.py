@@ -23,8 +23,11 @@ WHERE request_id IN (:request, :qualified) AND +deployment = :deployment
 _ANY = f"SELECT 1 FROM {{}} WHERE {OF_REVISION} AND sequence > :cursor LIMIT 1"  # noqa: S608
 # A row that has a label is never in a block.
 _LATEST_LABELS = """
-SELECT request_id, row, deployment, revision, prediction.sequence
-FROM label LEFT JOIN prediction USING (request_id, row) WHERE label.sequence IN (
+SELECT label.request_id, label.row, prediction.deployment, revision, prediction.sequence
+FROM label LEFT JOIN prediction
+ON prediction.request_id = label.request_id AND prediction.row = label.row
+AND label.deployment IN (prediction.deployment, '*')
+WHERE label.sequence IN (
     SELECT sequence FROM label WHERE sequence > :cursor ORDER BY sequence DESC LIMIT :most
 )
 """

@@ -3,7 +3,7 @@
 import sqlite3
 import struct
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import ClassVar
 
 from typing_extensions import override
@@ -13,18 +13,22 @@ from sluice_ledger.aggregate.write import CountWriter
 from sluice_ledger.snapshot import Rows, Values
 from sluice_ledger.sqlite.predictions import write_predictions
 
-_DELETE_LABEL = "DELETE FROM label WHERE request_id = ? AND row = ?"
+_DELETE_LABEL = "DELETE FROM label WHERE request_id = ? AND row = ? AND deployment = ?"
+_ASSIGN_LABEL = (
+    "UPDATE label SET deployment = ? WHERE request_id = ? AND row = ? AND deployment = ?"
+)
 _CORRECTION = """
 UPDATE label SET label = :label, at = :at, labelled_by = :by
-WHERE request_id = :request_id AND row = :row
+WHERE request_id = :request_id AND row = :row AND deployment = :deployment
 """
 _COMPLETION = """
 INSERT INTO completion SELECT deployment, revision, ?, sequence FROM prediction
 WHERE request_id = ? AND row = ? AND revision = ?
 """
 _LAST_PART = """
-SELECT MAX(label.sequence, prediction.sequence) FROM label JOIN prediction USING (request_id, row)
-WHERE request_id = ? AND row = ? AND revision = ?
+SELECT MAX(MIN(label.sequence), prediction.sequence)
+FROM label JOIN prediction USING (request_id, row)
+WHERE request_id = ? AND row = ? AND label.deployment IN (?, '*') AND revision = ?
 """
 _CONFLICT = "INSERT INTO conflict VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING"
 _VISIT = "INSERT INTO visit VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET tick = excluded.tick"
@@ -48,9 +52,10 @@ class SqliteWriter(CountWriter):
             return
         write_predictions(self.connection, commit)
         execute(_VISIT, [(*key, now.tick) for key in commit.visits])
-        execute(_DELETE_LABEL, list(commit.impossible))
+        execute(_DELETE_LABEL, list(commit.dropped))
+        execute(_ASSIGN_LABEL, [(owner, *key) for key, owner in commit.assigned.items()])
         self.insert("label", commit.list_label_rows())
-        self.execute(_CORRECTION, [asdict(one) for one in commit.corrections])
+        self.execute(_CORRECTION, [commit.describe(one) for one in commit.corrections])
         execute(_COMPLETION, [(number, *key, by) for number, key, by, _, _ in commit.completions])
         self.insert("event", commit.list_event_rows())
         self.write_counts(commit, now)
@@ -78,8 +83,11 @@ class SqliteWriter(CountWriter):
         return {}
 
     @override
-    def find_completion(self, key: RowKey, *revisions: str) -> int:
-        found = (self.connection.execute(_LAST_PART, (*key, one)).fetchone() for one in revisions)
+    def find_completion(self, key: RowKey, deployment: str, *revisions: str) -> int:
+        found = (
+            self.connection.execute(_LAST_PART, (*key, deployment, one)).fetchone()
+            for one in revisions
+        )
         return int(max(found)[0])
 
 

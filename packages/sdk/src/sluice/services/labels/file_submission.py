@@ -9,6 +9,7 @@ from sluice_components.predict.batch_revision import rank_label
 from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.records import KpiEvent, Label
+from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target, format_hint
@@ -20,6 +21,7 @@ BATCH = 5_000
 between."""
 MAX_SHOWN = 10
 """The number of lines that are listed individually. The rest are counted."""
+SCOPE_HINT = Text("set {--deployment}, or add a column `deployment`")
 Show = Callable[[str], None]
 
 
@@ -113,7 +115,8 @@ def submit_records(
     if retention_days:
         warn(explain_expiry(what, retention_days))
     if refused:
-        raise LedgerError(_format_refusals(what, refused), code="RecordsRejected")
+        hint = SCOPE_HINT if any(one.code == AMBIGUOUS for _, one in refused) else ""
+        raise LedgerError(_format_refusals(what, refused), hint=hint, code="RecordsRejected")
     return counts["contradicting"] + (counts["unanswered"] if with_late and retention_days else 0)
 
 

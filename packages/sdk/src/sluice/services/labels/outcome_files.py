@@ -17,7 +17,7 @@ from sluice_ledger.validation import MAX_ROW, validate_records
 from sluice.services.labels.table_file import Columns, TableRow, read_rows
 from sluice.services.messages.notices import warn
 
-_OPTIONAL = ("row", "subject")
+_OPTIONAL = ("row", "subject", "deployment")
 _MAX_REPEATS = 2
 """A file that corrects one of its own labels lists that request twice."""
 _SURE_ROWS = 10
@@ -52,16 +52,21 @@ class LocatedRecord(NamedTuple, Generic[Record]):
 
 
 def read_labels(
-    file: str | Path, encoding: str | None, *, correct: bool
+    file: str | Path, encoding: str | None, *, correct: bool, deployment: str = ""
 ) -> tuple[list[LocatedRecord[Label]], Collection[str]]:
     """Return the labels, and the IDs that may be rounded and therefore need a prediction.
+
+    `deployment` applies to the lines that name none.
 
     Raises:
         LedgerError: A line is invalid.
     """
     lines = _read_label_lines(file, encoding)
     doubtful = _check_long_ids(lines, "request_id")
-    labels = [LocatedRecord(line.location, parse_label(line, correct=correct)) for line in lines]
+    labels = [
+        LocatedRecord(line.location, parse_label(line, deployment, correct=correct))
+        for line in lines
+    ]
     labels = _drop_summary(labels)
     _check_row_numbers(labels, has_rows=any(line.cells["row"] for line in lines))
     if correct:
@@ -70,7 +75,9 @@ def read_labels(
     return labels, doubtful
 
 
-def read_events(file: str | Path, encoding: str | None) -> list[LocatedRecord[KpiEvent]]:
+def read_events(
+    file: str | Path, encoding: str | None, deployment: str = ""
+) -> list[LocatedRecord[KpiEvent]]:
     """Return the events in a table.
 
     Raises:
@@ -81,7 +88,7 @@ def read_events(file: str | Path, encoding: str | None) -> list[LocatedRecord[Kp
     lines = read_rows(file, columns, encoding)
     for column in ("event_id", "request_id"):
         _check_long_ids(lines, column)
-    events = [LocatedRecord(line.location, _parse_event(line)) for line in lines]
+    events = [LocatedRecord(line.location, _parse_event(line, deployment)) for line in lines]
     _check_records(events)
     return events
 
@@ -108,7 +115,7 @@ def _is_of_batch(line: TableRow) -> bool:
     return BATCH_REQUEST_ID.fullmatch(line.cells["request_id"]) is not None
 
 
-def parse_label(line: TableRow, *, correct: bool) -> Label:
+def parse_label(line: TableRow, deployment: str, *, correct: bool) -> Label:
     """Return the label of a row, or raise `LedgerError` if its ID or row index is invalid."""
     return Label(
         request_id=_parse_id(line, "request_id"),
@@ -117,10 +124,11 @@ def parse_label(line: TableRow, *, correct: bool) -> Label:
         at=time.time(),
         correction=correct,
         subject=_parse_subject(line),
+        deployment=_parse_deployment(line) or deployment,
     )
 
 
-def _parse_event(line: TableRow) -> KpiEvent:
+def _parse_event(line: TableRow, deployment: str) -> KpiEvent:
     value = parse_number(text := line.cells["value"])
     if value is None:
         raise LedgerError(
@@ -136,7 +144,13 @@ def _parse_event(line: TableRow) -> KpiEvent:
         value=float(value),
         at=time.time(),
         subject=_parse_subject(line),
+        deployment=_parse_deployment(line) or deployment,
     )
+
+
+def _parse_deployment(line: TableRow) -> str:
+    """In batch output, a `deployment` column comes from the source table."""
+    return "" if _is_of_batch(line) else line.cells["deployment"]
 
 
 def _parse_subject(line: TableRow) -> str | None:
@@ -234,15 +248,15 @@ def _check_row_numbers(labels: Sequence[LocatedRecord[Label]], *, has_rows: bool
     Raises:
         LedgerError: The rows are one-based, so each label would apply to the next row.
     """
-    rows: defaultdict[str, list[int]] = defaultdict(list)
+    rows: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
     for one in labels:
-        rows[one.record.request_id].append(one.record.row)
-    longest = max(rows, key=lambda request: len(rows[request]), default="")
+        rows[one.record.request_id, one.record.deployment].append(one.record.row)
+    longest = max(rows, key=lambda request: len(rows[request]), default=("", ""))
     count = len(rows.get(longest, ()))
     if not has_rows and count > _MAX_REPEATS:
         warn(
-            f"{count:,} lines label the first row of request {longest!r}; if they are for different"
-            " rows, add a `row` column with each row's zero-based position in its request"
+            f"{count:,} lines label the first row of request {longest[0]!r}; if they are for"
+            " different rows, add a `row` column with each row's zero-based position in its request"
         )
     if rows and all({*one} == {*range(1, len({*one}) + 1)} for one in rows.values()):
         message = (
@@ -259,9 +273,11 @@ def _check_row_numbers(labels: Sequence[LocatedRecord[Label]], *, has_rows: bool
 
 def _check_one_label_per_row(labels: Iterable[LocatedRecord[Label]]) -> None:
     """Reject a file with two different labels for one row, because neither takes precedence."""
-    first: dict[tuple[str, int], LocatedRecord[Label]] = {}
+    first: dict[tuple[str, int, str], LocatedRecord[Label]] = {}
     for one in labels:
-        other = first.setdefault((one.record.request_id, one.record.row), one)
+        other = first.setdefault(
+            (one.record.request_id, one.record.row, one.record.deployment), one
+        )
         label, before = one.record.label, other.record.label
         if not (texts_match(label, before) or texts_match(before, label)):
             line = other.location.rpartition(":")[2]

@@ -15,7 +15,7 @@ from sluice_components.predict.batch_revision import rank_label
 from sluice_ledger.batch import MAX_REPORTED, BatchResult, explain_expiry
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import labels_agree
-from sluice_ledger.records import KpiEvent, Label, canonical_text
+from sluice_ledger.records import SHARED, KpiEvent, Label, canonical_text
 from sluice_ledger.validation import validate_records
 
 from sluice.errors import InvalidInputError
@@ -31,7 +31,9 @@ _MAX_SHOWN: Final = 5
 Record = TypeVar("Record", Label, KpiEvent)
 
 
-def build_labels(request_id: Any, label: Any, row: Any, *, correct: bool, by: str) -> list[Label]:
+def build_labels(
+    request_id: Any, label: Any, row: Any, *, correct: bool, by: str, deployment: str = ""
+) -> list[Label]:
     """Pair request IDs with their labels.
 
     Raises:
@@ -45,6 +47,7 @@ def build_labels(request_id: Any, label: Any, row: Any, *, correct: bool, by: st
             at=time.time(),
             correction=correct,
             by=by,
+            deployment=deployment,
         )
         for one in _pair(request_id, label=label, row=row)
     ]
@@ -61,7 +64,9 @@ def build_labels(request_id: Any, label: Any, row: Any, *, correct: bool, by: st
     return _require_valid(labels)
 
 
-def build_events(request_id: Any, name: str, value: Any, row: Any, event_id: Any) -> list[KpiEvent]:
+def build_events(
+    request_id: Any, name: str, value: Any, row: Any, event_id: Any, deployment: str = ""
+) -> list[KpiEvent]:
     """Pair request IDs with event values. A default event ID is the same when a call is repeated.
 
     Raises:
@@ -71,7 +76,9 @@ def build_events(request_id: Any, name: str, value: Any, row: Any, event_id: Any
     events, seen = [], Counter[str]()
     for one in _pair(request_id, value=value, row=row, **given):
         request = _format_id(one["request_id"], "request_id")
-        key = f"{request}/{one['row']}/{name}"
+        key = f"{request}/{one['row']}/{name}" + (
+            f"/{deployment}" if deployment not in {"", SHARED} else ""
+        )
         seen[key] += 1
         events.append(
             KpiEvent(
@@ -81,6 +88,7 @@ def build_events(request_id: Any, name: str, value: Any, row: Any, event_id: Any
                 name=name,
                 value=float(one["value"]) if isinstance(one["value"], int) else one["value"],
                 at=time.time(),
+                deployment=deployment,
             )
         )
     return _require_valid(events)

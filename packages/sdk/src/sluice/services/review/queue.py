@@ -19,6 +19,7 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewReason, Re
 from sluice_ledger.queries import RolloutQueueQuery
 from sluice_ledger.records import Label
 from sluice_ledger.rollout_reviews import NO_INPUTS, ReviewRequest
+from sluice_ledger.scopes import strip_namespace
 from sluice_package.contract import Contract
 
 from sluice.services.installation.ledger_access import open_named_ledger
@@ -51,6 +52,7 @@ class GivenLabel(NamedTuple):
             at=time.time(),
             correction=correct,
             by=self.by,
+            deployment=strip_namespace(self.row.deployment),
         )
 
 

@@ -19,7 +19,7 @@ from sluice_ledger.errors import LedgerError
 from sluice.services.labels.incremental.progress import NO_RANK
 
 _REQUIRED: Final = ("request_id", "label", "watermark")
-_TEXTS: Final = (*_REQUIRED, "row", "subject")
+_TEXTS: Final = (*_REQUIRED, "row", "subject", "deployment")
 SCHEMA: Final = pa.schema(
     [*((name, pa.string()) for name in _TEXTS), ("rank", pa.float64()), ("part", pa.int64())]
 )

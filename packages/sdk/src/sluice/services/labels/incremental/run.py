@@ -26,6 +26,7 @@ from sluice.services.features.arguments import parse_length
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target
 from sluice.services.labels.file_submission import (
+    SCOPE_HINT,
     Show,
     format_summary,
     warn_about_classes,
@@ -52,6 +53,8 @@ class LabelImport:
     correct: bool = False
     full: bool = False
     """Whether to ignore the progress of earlier runs."""
+    deployment: str = ""
+    """The deployment of the rows that name none."""
 
 
 def parse_label_source(keys: Mapping[str, str], encoding: str | None) -> Source:
@@ -76,7 +79,8 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     """
     address = strip_login(request.source.path)
     place = digest_json(address)[-16:]
-    name = place + digest_json([request.source.title, request.watermark, request.correct])[-16:]
+    options = [request.source.title, request.watermark, request.correct, request.deployment]
+    name = place + digest_json(options)[-16:]
     store = ProgressStore(ledger, name)
     try:
         report = _run(ledger, request, store)
@@ -109,7 +113,9 @@ def _run(ledger: Ledger, request: LabelImport, store: ProgressStore) -> ImportRe
             )
         progress = Progress(columns=columns.names, parts=changes.parts)
         correct = request.correct or bool(request.watermark)
-        report = send_labels(ledger, staged, progress, store, correct=correct)
+        report = send_labels(
+            ledger, staged, progress, store, correct=correct, deployment=request.deployment
+        )
     report.counts["behind"] = changes.behind
     return report
 
@@ -133,7 +139,9 @@ def require_accepted(report: ImportReport) -> None:
         title = f"rejected {format_count(count, 'label')}, and imported all others:"
         advice = Text("correct them in the source, and raise their watermark or run with {--full}")
         raise InvalidInputError(
-            join_texts("\n", [title, *report.rejections, advice]), code="RecordsRejected"
+            join_texts("\n", [title, *report.rejections, advice]),
+            hint=SCOPE_HINT if report.has_ambiguous else "",
+            code="RecordsRejected",
         )
 
 

@@ -13,6 +13,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import labels_agree
 from sluice_ledger.records import Label
+from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
 from sluice.services.labels.incremental.progress import POSITIONS, Progress, ProgressStore
@@ -35,6 +36,7 @@ class ImportReport:
     unpredicted: list[str] = field(default_factory=list)
     first_id: str = ""
     retention_days: int = 0
+    has_ambiguous: bool = False
 
     def add(self, labels: Sequence[Label], result: BatchResult) -> None:
         """Add the outcome of a submission. The service lists only the first rejections."""
@@ -45,6 +47,7 @@ class ImportReport:
         self.contradictions += format_contradictions(result.contradictions, ())
         self.unpredicted += result.unpredicted
         del self.contradictions[MAX_SHOWN:], self.unpredicted[MAX_REPORTED:]
+        self.has_ambiguous |= any(one.code == AMBIGUOUS for one in result.refused)
         self.first_id = self.first_id or labels[0].request_id
         self.retention_days = result.retention_days or self.retention_days
 
@@ -55,7 +58,13 @@ class ImportReport:
 
 
 def send_labels(
-    ledger: Ledger, staged: StagedRows, progress: Progress, store: ProgressStore, *, correct: bool
+    ledger: Ledger,
+    staged: StagedRows,
+    progress: Progress,
+    store: ProgressStore,
+    *,
+    correct: bool,
+    deployment: str,
 ) -> ImportReport:
     """Submit what the ledger lacks. After a crash, it ignores the batch that is sent again.
 
@@ -70,7 +79,10 @@ def send_labels(
         store.save(progress)
 
     if (start := min(sent, default=POSITIONS)) < POSITIONS:
-        due, batches = _select_due(staged.iterate(start), sent, report, correct=correct), 0
+        due, batches = (
+            _select_due(staged.iterate(start), sent, report, deployment, correct=correct),
+            0,
+        )
         while batch := list(islice(due, BATCH)):
             if batches % (len(sent) // _PARTS_PER_BATCH + 1) == 0:
                 save(batch[0][0])
@@ -82,13 +94,18 @@ def send_labels(
 
 
 def _select_due(
-    rows: Iterator[tuple[Any, ...]], sent: Sequence[int], report: ImportReport, *, correct: bool
+    rows: Iterator[tuple[Any, ...]],
+    sent: Sequence[int],
+    report: ImportReport,
+    deployment: str,
+    *,
+    correct: bool,
 ) -> Iterator[tuple[int, Label]]:
     now = time.time()
-    for (position, request, row), versions in groupby(rows, itemgetter(0, 1, 2)):
-        rank, part, label, subject = next(versions)[3:]
+    for (position, request, row, own), versions in groupby(rows, itemgetter(0, 1, 2, 3)):
+        rank, part, label, subject = next(versions)[4:]
         is_due, rival, count = position >= sent[part], "", 1
-        for _, _, _, other_rank, other_part, other, _ in versions:  # noqa: B031 - the remaining ones
+        for *_, other_rank, other_part, other, _ in versions:  # noqa: B031 - the remaining ones
             count += 1
             if other_rank == rank or not request:
                 is_due, label = is_due or position >= sent[other_part], label or other
@@ -101,18 +118,37 @@ def _select_due(
             report.reject(
                 1, f"{request}: it has the labels {label!r} and {rival!r}, and neither is newer"
             )
-        elif row or subject or "+" in request:  # other rows have nothing to parse
-            cells = {"request_id": request, "row": row, "label": label, "subject": subject}
-            yield from ((position, one) for one in _parse(cells, report, correct=correct))
+        elif row or subject or own or "+" in request:  # other rows have nothing to parse
+            cells = {
+                "request_id": request,
+                "row": row,
+                "label": label,
+                "subject": subject,
+                "deployment": own,
+            }
+            yield from (
+                (position, one) for one in _parse(cells, report, deployment, correct=correct)
+            )
         else:
             yield (
                 position,
-                Label(request_id=request, row=0, label=label, at=now, correction=correct),
+                Label(
+                    request_id=request,
+                    row=0,
+                    label=label,
+                    at=now,
+                    correction=correct,
+                    deployment=deployment,
+                ),
             )
 
 
-def _parse(cells: dict[str, str], report: ImportReport, *, correct: bool) -> Iterator[Label]:
+def _parse(
+    cells: dict[str, str], report: ImportReport, deployment: str, *, correct: bool
+) -> Iterator[Label]:
     try:
-        yield parse_label(TableRow(location=cells["request_id"], cells=cells), correct=correct)
+        yield parse_label(
+            TableRow(location=cells["request_id"], cells=cells), deployment, correct=correct
+        )
     except LedgerError as error:
         report.reject(1, error.problem)

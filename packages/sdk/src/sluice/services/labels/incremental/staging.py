@@ -52,7 +52,8 @@ class StagedRows:
         sent = {one.checksum: one.sent for one in before}
         found = self._select(
             f"SELECT {self._part}, COUNT(*), MAX(rank),"
-            ' SUM(HASH(request_id, "row", label, subject, rank)) FROM staged GROUP BY 1 ORDER BY 1'
+            ' SUM(HASH(request_id, "row", label, subject, deployment, rank)) FROM staged'
+            " GROUP BY 1 ORDER BY 1"
         )
         return {
             number: Part(rows=rows, rank=rank, checksum=int(total), sent=sent.get(int(total), 0))
@@ -72,15 +73,15 @@ class StagedRows:
         return not first and (second or 0) >= _SURE_ROWS
 
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
-        """Yield the position, ID, row, rank, part, label and subject of the rows from a position.
+        """Yield the position, ID, row, deployment, rank, part, label and subject from a position.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
         """
         return self._select(
-            f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", rank,'
+            f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", deployment, rank,'
             f" {self._part}, label, subject FROM staged WHERE place >= {start}"
-            " ORDER BY 1, 2, 3, 4 DESC"
+            " ORDER BY 1, 2, 3, 4, 5 DESC"
         )
 
     def _select(self, query: str) -> Iterator[tuple[Any, ...]]:
