@@ -50,4 +50,4 @@ def refuse_ambiguous(label: Label, index: int, users: Collection[str]) -> Refusa
         f"request_id {label.request_id!r} was predicted by {names}; specify the label's deployment,"
         f" or {SHARED!r} if they predict the same outcome"
     )
-    return Refusal(index=index, reason=reason, code=AMBIGUOUS, field="deployment")
+    return Refusal(index=index, reason=reason, code="AmbiguousLabel", field="deployment")
