@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_cli.commands.rollout import explain
+from sluice_cli.help import EVERYDAY_OPTIONS
 from sluice_cli.main import app
 from support.local.simulated import NAME, SimulatedLaptop
 from typer.main import get_command
@@ -36,7 +37,23 @@ def test_each_command_is_listed_once_under_its_task():
     assert sorted(re.findall(r"^  (\w+)", listed, re.MULTILINE)) == sorted(
         get_command(app).commands
     )
-    assert "\nDeploy and roll out:\n  up " in listed
+    assert "\nManage deployments:\n  down " in listed
+    assert len(re.findall(r"^  \w+", listed.partition("\n\n")[0], re.MULTILINE)) == 10
+
+
+@pytest.mark.parametrize("path", EVERYDAY_OPTIONS)
+def test_everyday_options_come_first_and_no_option_is_lost(path):
+    command = get_command(app)
+    for name in path.split():
+        command = command.commands[name]
+    text = CliRunner().invoke(app, [*path.split(), "--help"]).stdout.partition("\nOptions:\n")[2]
+    first, _, advanced = text.partition("\nAdvanced options:\n")
+    flags = re.compile(r"^  (?:-\w, )?(--[\w-]+)", re.MULTILINE)
+    assert sorted(flags.findall(first)) == sorted([*EVERYDAY_OPTIONS[path].split(), "--help"])
+    options = [one for one in command.params if one.param_type_name == "option" and not one.hidden]
+    assert {*flags.findall(first), *flags.findall(advanced)} == {"--help"} | {
+        max(one.opts, key=len) for one in options
+    }
 
 
 def test_commands_are_listed_with_their_whole_first_sentence():

@@ -8,33 +8,8 @@ import typer
 from sluice.services.messages.notices import Listener, listen_to_process
 from typer.core import TyperGroup
 
-TASKS = {
-    "Commands": (
-        "demo",
-        "compare",
-        "init",
-        "train",
-        "console",
-    ),  # scripts that read the help look for this heading
-    "Manage models": (
-        "runs",
-        "verify",
-        "package",
-        "environment",
-        "pipeline",
-        "impact",
-        "features",
-        "ci",
-    ),
-    "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
-    "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),
-    "Sign and promote": ("key", "stage"),
-    "Predict and label": ("ask", "predict", "ledger", "review"),
-    "Monitor and retrain": ("monitor", "incidents", "retrain"),
-    "Audit and erase": ("audit", "erase"),
-    "Administer": ("doctor", "open", "token", "notifications", "backup", "gc", "task"),
-}
-"""The sections of `sluice --help`, and the commands in each."""
+from sluice_cli.help import write_commands, write_parameters
+
 _SOURCE_FLAGS = ("--from", "--query")
 """Other options keep their last value, because scripts override their defaults that way."""
 _SEVERAL_TABLES = "to combine files, use a folder or a glob pattern"
@@ -47,6 +22,7 @@ class Group(TyperGroup):
         super().__init__(**settings)
         for command in self.commands.values():
             command.short_help = (command.help or "").partition("\n\n")[0]
+            command.format_options = write_parameters  # type: ignore[method-assign]  # Typer has no class for all commands
 
     def get_params(self, ctx: Any) -> list[Any]:  # type: ignore[explicit-override]  # from 3.12 on
         """Default flags to False, because Typer would import pydantic to convert None."""
@@ -85,12 +61,7 @@ class MainGroup(Group):
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:  # type: ignore[explicit-override]  # from 3.12 on
         """Write one section for each task."""
-        width = max(map(len, self.commands))
-        for task, names in TASKS.items():
-            with formatter.section(task):
-                formatter.write_dl(
-                    [(name.ljust(width), self.commands[name].short_help) for name in names]
-                )
+        write_commands(self.commands, formatter)
 
 
 def _print_warning(text: str) -> None:
