@@ -3,14 +3,19 @@
 The names are for display only. Decisions, journals and digests do not contain them.
 """
 
+from __future__ import annotations
+
 import re
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
-from sluice_core.api.status import RegistryStatus
 from sluice_core.model_name import format_model
-from sluice_core.types import Revision
 
-from sluice_operator.rollout.status import Status
+if TYPE_CHECKING:
+    from sluice_core.api.status import RegistryStatus
+    from sluice_core.types import Revision
+
+    from sluice_operator.rollout.status import Status
 
 _REVISION = re.compile(r"(?<![\w/.-])[a-z0-9][a-z0-9-]*-[0-9a-f]{8}(?![\w/-])")
 

@@ -1,16 +1,15 @@
 """Reads and controls rollouts, in the same way for a cluster and a local folder."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
+from typing import TYPE_CHECKING
 from uuid import uuid4
 
-from sluice_core.api.load import parse
-from sluice_core.api.rolloutaction import ActionStatus
-from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
-from sluice_core.phase import Phase
-from sluice_core.types import Action, ActionVerb
+from sluice_core.phase import ActionVerb, Phase
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -22,18 +21,19 @@ from sluice_kube.resources import (
     resource_version,
 )
 
-from sluice_operator.controller.desired_spec import document_of
-from sluice_operator.controller.journal import entries_of
-from sluice_operator.controller.pending_actions import parse_action
-from sluice_operator.controller.portable_replay import replay_portably
-from sluice_operator.controller.restore import parse_status, restore_state
-from sluice_operator.rollout.replay import Entry, ReplayedDecision
-from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Status
+if TYPE_CHECKING:
+    from sluice_core.api.rolloutaction import ActionStatus
+    from sluice_core.api.v1alpha1 import ModelDeployment, Spec
+    from sluice_core.types import Action
+
+    from sluice_operator.rollout.replay import Entry, ReplayedDecision
+    from sluice_operator.rollout.status import Status
 
 
 def choose_revision(status: Status, spec: Spec | None, verb: ActionVerb) -> str:
     """Return the revision that an action would target, or "" if none is running."""
+    from sluice_operator.rollout.revision import build_revision
+
     if verb is ActionVerb.RETRY and status.rejected:
         wanted = build_revision(status.deployment, spec).name if spec else ""
         return wanted if wanted in status.rejected else status.rejected[-1]
@@ -83,6 +83,10 @@ class Rollouts:
         Raises:
             SpecError: The deployment does not exist or is invalid.
         """
+        from sluice_core.api.load import parse
+
+        from sluice_operator.controller.desired_spec import document_of
+
         return parse(document_of(self.find(name)))
 
     def status(self, name: str) -> Status:
@@ -92,6 +96,8 @@ class Rollouts:
             SpecError: The deployment does not exist.
             StatusFormatError: Its status is damaged.
         """
+        from sluice_operator.controller.restore import restore_state
+
         return restore_state(self.cluster, self.find(name)).status
 
     def revision_for(self, name: str, verb: ActionVerb) -> str:
@@ -100,6 +106,8 @@ class Rollouts:
         Raises:
             SpecError: No revision is running yet.
         """
+        from sluice_operator.controller.restore import parse_status
+
         status = parse_status(self.find(name))
         spec = self.wanted(name).spec if verb is ActionVerb.RETRY and status.rejected else None
         named = choose_revision(status, spec, verb)
@@ -130,6 +138,8 @@ class Rollouts:
         Raises:
             AlreadyExistsError: An action with the name `key` exists. The default name is random.
         """
+        from sluice_operator.controller.pending_actions import parse_action
+
         spec = {
             "target": name,
             "revision": revision,
@@ -152,6 +162,8 @@ class Rollouts:
 
     def result_of(self, name: str, action: Action) -> ActionStatus:
         """Return the result of an action. It has no state until the controller processes it."""
+        from sluice_core.api.rolloutaction import ActionStatus
+
         for body in self.actions(name):
             if action.id.endswith(f".{body['metadata']['uid']}"):
                 return ActionStatus.model_validate(body.get("status") or {})
@@ -175,5 +187,8 @@ class Rollouts:
         Raises:
             JournalError: A journal is damaged.
         """
+        from sluice_operator.controller.journal import entries_of
+        from sluice_operator.controller.portable_replay import replay_portably
+
         mine = [run for run in self.runs(name) if run["spec"]["attempt"] == attempt]
         yield from replay_portably(chain(earlier, entries_of(mine)))

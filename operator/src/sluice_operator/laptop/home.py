@@ -1,5 +1,7 @@
 """The state directory of local mode. See docs/internals/architecture.md."""
 
+from __future__ import annotations
+
 import json
 import re
 from collections.abc import Iterator
@@ -7,20 +9,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
 
-from sluice_core.api.gate_templates import (
-    NO_TEMPLATES,
-    Template,
-    Templates,
-    index_templates,
-    resolve_spec,
-)
-from sluice_core.api.governance import GovernancePolicy
-from sluice_core.api.load import parse_template
-from sluice_core.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
 from sluice_core.errors import DamagedError, SpecError
-from sluice_core.types import Action, ActionVerb
 from sluice_core.user import find_user
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
@@ -40,20 +32,21 @@ from sluice_kube.resources import (
 from sluice_package.atomic_write import write_text_atomically
 from sluice_package.private_folder import make_private
 
-from sluice_operator.controller.desired_spec import document_of
-from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.legacy_records import read_record as read_earlier_record
-from sluice_operator.rollout.replay import ReplayedDecision
-from sluice_operator.rollout.status import Status
+
+if TYPE_CHECKING:
+    from sluice_core.api.gate_templates import Template, Templates
+    from sluice_core.api.governance import GovernancePolicy
+    from sluice_core.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
+    from sluice_core.types import Action, ActionVerb
+
+    from sluice_operator.rollout.replay import ReplayedDecision
+    from sluice_operator.rollout.status import Status
 
 NAMESPACE = "default"
 """The namespace of all objects in local mode."""
-TEMPLATES = {
-    TemplateKind.GATE_TEMPLATE: GATE_TEMPLATE,
-    TemplateKind.CLUSTER_GATE_TEMPLATE: CLUSTER_GATE_TEMPLATE,
-}
+TEMPLATES = {one.kind: one for one in (GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE)}
 KINDS = (
     *(MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, *TEMPLATES.values()),
     *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
@@ -164,7 +157,7 @@ class Home:
 
     def save_template(self, template: Template) -> None:
         """Store a template. Deployments that reference it use it from their next pass."""
-        self._put(TEMPLATES[TemplateKind(template.kind)], template)
+        self._put(TEMPLATES[template.kind], template)
 
     def save_policy(self, policy: GovernancePolicy) -> None:
         """Store a policy. It applies to all deployments if it matches the namespace `default`."""
@@ -204,7 +197,7 @@ class Home:
             if any((ref.kind, ref.name) == (kind, name) for ref in refs):
                 yield deployment
 
-    def in_force(self, spec: Spec, fresh: Templates = NO_TEMPLATES) -> Spec:
+    def in_force(self, spec: Spec, fresh: Templates = MappingProxyType({})) -> Spec:
         """Return the effective spec, with templates merged and defaults filled in.
 
         Args:
@@ -214,11 +207,17 @@ class Home:
         Raises:
             SpecError: A template is missing or corrupt, or the combined gates are invalid.
         """
+        from sluice_core.api.gate_templates import index_templates, resolve_spec
+
         named = {(ref.kind, ref.name) for ref in spec.gate_templates} - fresh.keys()
         kept = (self._template(*one) for one in sorted(named))
         return resolve_spec(spec, {**index_templates(one for one in kept if one), **fresh})
 
     def _template(self, kind: TemplateKind, name: str) -> Template | None:
+        from sluice_core.api.load import parse_template
+
+        from sluice_operator.controller.desired_spec import document_of
+
         namespace = NAMESPACE if TEMPLATES[kind].namespaced else ""
         body = self.objects.get(TEMPLATES[kind], namespace, name)
         return parse_template(document_of(body)) if body else None
@@ -285,6 +284,8 @@ class Home:
 
     def actions(self, name: str) -> tuple[Action, ...]:
         """Return the pending actions of a deployment, oldest first."""
+        from sluice_operator.controller.pending_actions import parse_action
+
         waiting = (body for body in self.rollouts.actions(name) if not body.get("status"))
         return tuple(parse_action(body) for body in waiting)
 
@@ -295,6 +296,8 @@ class Home:
             SpecError: The record is corrupt.
             DamagedError: A record file of this deployment is corrupt.
         """
+        from sluice_operator.laptop.legacy_records import read_record as read_earlier_record
+
         # listing skips corrupt files, which would make a partial record look complete
         for key in self.objects.keys(ROLLOUT_RUN, NAMESPACE):
             if re.fullmatch(rf"{re.escape(name)}-\d+(-page-\d+)?", key[1]):
@@ -302,6 +305,11 @@ class Home:
         earlier = self.root / "runs" / name / f"{attempt:04d}.jsonl"
         entries = read_earlier_record(earlier) if earlier.exists() else ()
         return self.rollouts.replay(name, attempt, entries)
+
+
+def needs_migration(root: Path) -> bool:
+    """Return whether a state directory is from version 0.1 and has not been migrated."""
+    return (root / "deployments").is_dir()
 
 
 def read_json(path: Path) -> Any:

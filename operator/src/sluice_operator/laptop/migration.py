@@ -24,7 +24,7 @@ from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.controller.recorder import rollout_run_object
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.status import StatusView
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.laptop.home import NAMESPACE, Home, needs_migration
 from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
@@ -33,11 +33,6 @@ MOVED = ("templates", "actions", "status", "view", "deployments")
 """The directories to move. The presence of the last one indicates that migration is needed."""
 
 _log = logging.getLogger(__name__)
-
-
-def needs_migration(root: Path) -> bool:
-    """Return whether a state directory is from version 0.1 and has not been migrated."""
-    return (root / "deployments").is_dir()
 
 
 def migrate(home: Home) -> None:

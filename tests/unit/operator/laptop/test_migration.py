@@ -11,9 +11,9 @@ from sluice_core.errors import SpecError
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.home import Home, needs_migration
 from sluice_operator.laptop.lock import hold_lock
-from sluice_operator.laptop.migration import migrate, needs_migration
+from sluice_operator.laptop.migration import migrate
 from sluice_operator.rollout.replay import status_from_json
 from support.data.archives import extract_archive
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri

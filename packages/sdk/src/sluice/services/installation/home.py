@@ -8,9 +8,8 @@ from typing import Any
 
 from sluice_base.text import USE_CLUSTER, Text
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.home import Home, needs_migration
 from sluice_operator.laptop.lock import AlreadyRunningError, hold_lock, lock_owner_pid
-from sluice_operator.laptop.migration import migrate, needs_migration
 from sluice_operator.local.free_ports import LOOPBACK, format_url
 
 from sluice.services.installation.target import Target
@@ -70,6 +69,8 @@ def open_home(folder: Path) -> Home:
     """
     home = Home(root=folder)
     if needs_migration(folder):
+        from sluice_operator.laptop.migration import migrate  # noqa: PLC0415 - slow to import
+
         try:
             with hold_lock(home):
                 migrate(home)

@@ -9,10 +9,6 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar, NamedTuple, Protocol
 
-from sluice_core.api.gate_templates import Templates
-from sluice_core.api.load import Documents
-from sluice_core.api.v1alpha1 import Spec
-from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import Object
 from sluice_operator.controller.rollouts import Rollouts
 
@@ -21,6 +17,10 @@ from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
 
 if TYPE_CHECKING:
+    from sluice_core.api.gate_templates import Templates
+    from sluice_core.api.load import Documents
+    from sluice_core.api.v1alpha1 import Spec
+    from sluice_core.types import Action, ActionVerb
     from sluice_ledger.audit.checkpoint import Checkpoint
     from sluice_ledger.interface import Ledger
 

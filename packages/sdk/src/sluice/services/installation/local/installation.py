@@ -14,9 +14,6 @@ from typing import TYPE_CHECKING
 
 from sluice_base.masking import hide_passwords
 from sluice_base.text import USE_CLUSTER, Text
-from sluice_core.api.load import Documents, parse_documents
-from sluice_core.api.v1alpha1 import Spec
-from sluice_core.types import Action, ActionVerb
 from sluice_core.user import find_user
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
@@ -25,11 +22,9 @@ from typing_extensions import override
 
 from sluice.services import defaults
 from sluice.services.installation.base_url import describe_base_urls
-from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.home import TOKEN_FILE, find_endpoint, open_home
 from sluice.services.installation.interface import Installation, NextStep, Objects
 from sluice.services.installation.local import control
-from sluice.services.installation.local.apply import apply_documents, delete_object
 from sluice.services.installation.local.checkpoints import COPY_VARIABLE, list_checkpoint_files
 from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.router import Router
@@ -37,6 +32,9 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, forma
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
+    from sluice_core.api.load import Documents
+    from sluice_core.api.v1alpha1 import Spec
+    from sluice_core.types import Action, ActionVerb
     from sluice_ledger.audit.checkpoint import Checkpoint
     from sluice_ledger.interface import Ledger
 
@@ -93,12 +91,16 @@ class LocalInstallation(Installation):
         base: Path,
         on_applied: Callable[[str], None] = lambda _: None,
     ) -> Target:
+        from sluice.services.installation.local.apply import apply_documents
+
         for name in apply_documents(wanted, self._target.home, base):
             on_applied(name)
         return self._target
 
     @override
     def advise_after_apply(self, deployments: list[str]) -> Iterator[NextStep]:
+        from sluice.services.installation.governance_objects import is_governed
+
         yield from map(NextStep, describe_base_urls(self._target, deployments))
         if deployments and not self.is_running():
             yield NextStep("Sluice is not running; start it with `sluice up`", is_warning=True)
@@ -108,10 +110,14 @@ class LocalInstallation(Installation):
 
     @override
     def replace_spec(self, wanted: Documents, body: Object) -> None:
+        from sluice.services.installation.local.apply import apply_documents
+
         apply_documents(wanted, self._target.home, Path.cwd())
 
     @override
     def replace_model(self, body: Object, model: Object) -> None:
+        from sluice_core.api.load import parse_documents
+
         kept = body["metadata"].keys() & {"name", "labels", "annotations"}
         wanted = {key: body[key] for key in ("apiVersion", "kind")}
         wanted["metadata"] = {key: body["metadata"][key] for key in kept}
@@ -121,6 +127,8 @@ class LocalInstallation(Installation):
 
     @override
     def delete(self, name: str) -> str:
+        from sluice.services.installation.local.apply import delete_object
+
         return delete_object(name, self._target.home)
 
     @override
