@@ -30,6 +30,7 @@ SERVER = {
     "env": [{"name": "OWN", "value": "own"}],
     "request": {"rows": "rows"},
     "response": {"prediction": "p"},
+    "identity": {"header": "x-version"},
     "objective": {"goal": "amount"},
     "sample": "s3://models/sample",
 }
@@ -130,9 +131,9 @@ def edit(spec: dict[str, Any], path: str) -> dict[str, Any]:
     place = spec.setdefault(section, dict(_REQUIRED.get(section, {}))) if section else spec
     place[name] = EDITS[path]
     if section == "model" and name in SERVER:
-        unused = (
-            {"image", "port", "command", "args", "env", "baseline"} if name == "url" else {"url"}
-        )
+        of_url = {"url", "identity"}
+        of_image = {"image", "port", "command", "args", "env", "baseline"}
+        unused = of_image if name in of_url else of_url
         spec["model"] = {key: one for key, one in SERVER.items() if key not in unused}
         spec["model"]["allowMirroring"] = True
         spec["stream"] = {key: STREAM[key] for key in ("brokers", "labels", "rejected")}

@@ -31,7 +31,7 @@ _PATHS = {
     Influence.MODEL: _list_paths(
         "model", "uri digest requirements version url image port request response objective sample"
     )
-    + _list_paths("model", "baseline command args env"),
+    + _list_paths("model", "baseline command args env identity"),
     Influence.RESPONSE: [
         *_list_paths("", "backend outputs fallback governance.featureSources"),
         *_list_paths("stream", "brokers secretName input output rejected log idField subjectField"),
