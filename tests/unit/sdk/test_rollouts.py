@@ -380,7 +380,7 @@ def test_a_model_or_an_installation_of_another_workspace_is_rejected(client, lap
 
 
 def test_invalid_options_are_rejected(client, first):
-    for timeout in ("5m", -1, float("nan")):
+    for timeout in ("5 months", -1, float("nan")):
         fail(sluice.InvalidInputError, "InvalidValue", first.wait, timeout=timeout)
     for options in ({"port": 0}, {"port": "9000"}, {"metrics_port": 2**16}, {"host": "my laptop"}):
         fail(sluice.InvalidInputError, "InvalidValue", client.up, **options)

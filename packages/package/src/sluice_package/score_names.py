@@ -64,7 +64,8 @@ class ScoreNames:
         return None
 
     def _find_names(self, columns: _Columns, at: _Path, predicted: list[str]) -> list[Any]:
-        scores, found, unlisted = columns[at], {}, {}
+        scores, found = columns[at], {}
+        unlisted: dict[_Path, list[Any]] = {}
         for path, values in columns.items():
             is_beside = len(values) == len(scores) and _is_beside(path, at)
             is_above = len(values) == self._width and _is_above(path, at)
