@@ -214,6 +214,12 @@ spec:
                         default: /predict
                         maxLength: 256
                         pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                      method:
+                        description: 'Their method. `GET` needs the goal `feedback`. Default: `POST`.'
+                        type: string
+                        enum:
+                        - POST
+                        - GET
                       serverPath:
                         description: Path to which they are forwarded, if it differs, as with a path for
                           each version.
@@ -239,7 +245,7 @@ spec:
                         - Secret
                       example:
                         description: JSON body of a test request, which a revision must answer before
-                          it gets traffic.
+                          it gets traffic. For `GET`, it is a query that starts with `?`.
                         type: string
                         maxLength: 8192
                         minLength: 1
@@ -347,12 +353,15 @@ spec:
                     properties:
                       goal:
                         description: Finding a rare class, classifying, scoring, or estimating amounts.
+                          With `feedback`, responses are not read, and BusinessKPI gates judge the clicks
+                          or ratings that follow them.
                         type: string
                         enum:
                         - detect
                         - classify
                         - score
                         - amount
+                        - feedback
                       errorCap:
                         description: For amounts, about the 99th percentile of the absolute errors.
                         type: string
@@ -468,11 +477,17 @@ spec:
                 - rule: '!has(self.version) || self.digest == '''' || (has(self.image) && self.image.endsWith(self.digest))'
                   message: 'digest: only a package or an image can be verified; remove this field, or
                     use the digest of the image'
-                - rule: '!has(self.objective) || (self.objective.goal == ''classify'' ? (has(self.response)
-                    ? self.response.classes.size() : 0) > 0 : (has(self.response) ? self.response.classes.size()
-                    : 0) == (self.objective.goal == ''amount'' ? 0 : 2))'
+                - rule: '!has(self.objective) || self.objective.goal == ''feedback'' || (self.objective.goal
+                    == ''classify'' ? (has(self.response) ? self.response.classes.size() : 0) > 0 : (has(self.response)
+                    ? self.response.classes.size() : 0) == (self.objective.goal == ''amount'' ? 0 : 2))'
                   message: objective.goal does not fit response.classes; list two for detect and score,
                     all for classify, and none for amount
+                - rule: '(has(self.objective) && self.objective.goal == ''feedback'') ? (has(self.url)
+                    || has(self.image)) && !has(self.response) && !has(self.sample) && !(has(self.allowMirroring)
+                    && self.allowMirroring) && !(has(self.identity) && self.identity.probes.size() > 0)
+                    : !(has(self.request) && has(self.request.method) && self.request.method == ''GET'')'
+                  message: the goal feedback needs a url or an image, and GET needs that goal; with it,
+                    remove response, sample, allowMirroring and identity.probes
               strategy:
                 description: How a new model is rolled out.
                 type: object
@@ -985,6 +1000,14 @@ spec:
                       - rule: has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)
                           || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))
                         message: highest must be greater than lowest and than 0; set both, or neither
+                    perUser:
+                      description: 'BusinessKPI: judge one value for each user, from all their requests
+                        within `kpi.maturity` of the first. Default: only the first request counts.'
+                      type: string
+                      enum:
+                      - Sum
+                      - Mean
+                      - MeanOfAll
                     counters:
                       description: 'Counters: the Prometheus series.'
                       type: object
@@ -1314,6 +1337,9 @@ spec:
                       24h}'
                   - rule: self.metric == 'BusinessKPI' || !has(self.kpi)
                     message: 'kpi: only supported for BusinessKPI; remove it, or change the metric'
+                  - rule: '!has(self.perUser) || (has(self.kpi) && (self.perUser == ''Sum'' || has(self.kpi.highest)))'
+                    message: 'perUser: needs a kpi, with lowest and highest for a mean; add them, or remove
+                      it'
                   - rule: self.metric == 'MeanAbsoluteError' || !has(self.error) || (self.metric == 'MeanSquaredError'
                       && !has(self.error.marginUnit))
                     message: 'error: only supported for MeanAbsoluteError, and without marginUnit for
@@ -2434,7 +2460,8 @@ spec:
                 ? ''Observe'' : ''Guardrail'') != ''Observe''))'
               message: an External Canary has no built-in quality guardrail; add an Accuracy or MeanAbsoluteError
                 gate, or remove all steps
-            - rule: '!(has(self.model.url) || has(self.model.image)) || (has(self.model.response) && (has(self.model.response.prediction)
+            - rule: '!(has(self.model.url) || has(self.model.image)) || ((has(self.model.objective) &&
+                self.model.objective.goal == ''feedback'') || has(self.model.response) && (has(self.model.response.prediction)
                 || has(self.model.response.score)))'
               message: model.response does not select a prediction; set its prediction or score
             - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.sample) || (has(self.model.request)
@@ -2744,6 +2771,12 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: &id004
+                            - POST
+                            - GET
                           serverPath:
                             description: See spec.
                             type: string
@@ -2760,7 +2793,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: &id004
+                            enum: &id005
                             - Caller
                             - Secret
                           example:
@@ -2844,17 +2877,18 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: &id005
+                        required: &id006
                         - goal
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: &id006
+                            enum: &id007
                             - detect
                             - classify
                             - score
                             - amount
+                            - feedback
                           errorCap:
                             description: See spec.
                             type: string
@@ -2963,6 +2997,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -2979,7 +3017,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3061,12 +3099,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3176,6 +3214,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3192,7 +3234,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3274,12 +3316,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3388,6 +3430,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3404,7 +3450,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3486,12 +3532,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3600,6 +3646,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3616,7 +3666,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3698,12 +3748,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3812,6 +3862,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3828,7 +3882,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3910,12 +3964,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -4033,10 +4087,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id007
+                  required: &id008
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -4757,10 +4811,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id008
+                  required: &id009
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id008
+                x-kubernetes-list-map-keys: *id009
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -4913,6 +4967,10 @@ spec:
                                   type: string
                                   maxLength: 256
                                   pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                method:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 serverPath:
                                   description: See spec.
                                   type: string
@@ -4929,7 +4987,7 @@ spec:
                                 credentials:
                                   description: See spec.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 example:
                                   description: See spec.
                                   type: string
@@ -5011,12 +5069,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id005
+                              required: *id006
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id006
+                                  enum: *id007
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5185,6 +5243,10 @@ spec:
                                   type: string
                                   maxLength: 256
                                   pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                method:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 serverPath:
                                   description: See spec.
                                   type: string
@@ -5201,7 +5263,7 @@ spec:
                                 credentials:
                                   description: See spec.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 example:
                                   description: See spec.
                                   type: string
@@ -5283,12 +5345,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id005
+                              required: *id006
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id006
+                                  enum: *id007
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5765,6 +5827,10 @@ spec:
                                     type: string
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  method:
+                                    description: See spec.
+                                    type: string
+                                    enum: *id004
                                   serverPath:
                                     description: See spec.
                                     type: string
@@ -5781,7 +5847,7 @@ spec:
                                   credentials:
                                     description: See spec.
                                     type: string
-                                    enum: *id004
+                                    enum: *id005
                                   example:
                                     description: See spec.
                                     type: string
@@ -5863,12 +5929,12 @@ spec:
                               objective:
                                 description: See spec.
                                 type: object
-                                required: *id005
+                                required: *id006
                                 properties:
                                   goal:
                                     description: See spec.
                                     type: string
-                                    enum: *id006
+                                    enum: *id007
                                   errorCap:
                                     description: See spec.
                                     type: string
@@ -6376,10 +6442,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id009
+                  required: &id010
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id009
+                x-kubernetes-list-map-keys: *id010
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

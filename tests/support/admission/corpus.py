@@ -169,6 +169,11 @@ CASES: tuple[Case, ...] = (
         server({"request": {"timeoutSeconds": 1}}, gates=[FAST | {"threshold": "1s"}]),
     ),
     _pair("goal-fits-the-classes", _goal("amount"), _goal("detect")),
+    _pair(
+        "feedback-reads-no-predictions",
+        server({"objective": {"goal": "feedback"}, "response": None, "request": {"method": "GET"}}),
+        _goal("feedback"),
+    ),
     _pair("error-cap-is-positive", _goal("amount", errorCap="9"), _goal("amount", errorCap="0")),
     _pair("classifier-lists-its-classes", server(_scores("a", "b")), server(_scores("a"))),
     _pair(
@@ -481,6 +486,11 @@ CASES: tuple[Case, ...] = (
         "kpi-has-a-span",
         gates(SALES | {"kpi": FIGURE | {"lowest": "-5", "highest": "100000.5"}}),
         gates(SALES | {"kpi": FIGURE | {"lowest": "10", "highest": "9"}}),
+    ),
+    _pair(
+        "per-user-fits-the-kpi",
+        gates(SALES | {"perUser": "Mean", "kpi": FIGURE | {"lowest": "1", "highest": "5"}}),
+        gates(SALES | {"perUser": "Mean", "kpi": FIGURE}),
     ),
     _pair(
         "figure-takes-time",

@@ -409,3 +409,36 @@ def test_credentials_reach_only_their_host_and_not_the_manifest(draft, monkeypat
     assert [one.headers["authorization"] for one in server.received] == ["Bearer hunter2"]
     assert not other.received
     assert not Path("my home/secrets/key/SLUICE_RELAY_TOKEN").stat().st_mode & 0o077
+
+
+FEEDBACK = {"objective": "feedback", "allow_mirroring": False}
+
+
+@pytest.mark.parametrize(
+    ("scale", "modes"),
+    [((), ["Sum"]), ("-1,1", ["Mean", "MeanOfAll"]), ((1, 5), ["Mean", "MeanOfAll"])],
+)
+def test_feedback_is_awaited_in_a_canary_that_reads_no_response(draft, scale, modes):
+    spec = draft(rating_scale=scale, **FEEDBACK)
+    awaited = [spec.gate(one) for one in spec.strategy.steps[1].analysis.gates]
+    assert [one.per_user for one in awaited if one.kpi] == modes
+    assert (spec.strategy.steps[0].set_weight, spec.model.response) == (10, None)
+
+
+@pytest.mark.parametrize(
+    ("options", "code"),
+    [
+        ({"allow_mirroring": True}, "ConflictingArguments"),
+        ({"log_only": True}, "ConflictingArguments"),
+        ({"classes": "a,b"}, "ConflictingArguments"),
+        ({"policy": {"labels": False}}, "ConflictingArguments"),
+        ({"url": f"{URL}?user=1"}, "ConflictingArguments"),
+        ({"rating_scale": "5,1"}, "InvalidValue"),
+        ({"rating_scale": "five"}, "InvalidValue"),
+        ({"rating_scale": "1,5", "objective": "amount"}, "MissingArgument"),
+    ],
+)
+def test_options_that_do_not_fit_feedback_are_refused(draft, options, code):
+    with pytest.raises(sluice.SluiceError) as refused:
+        draft(**FEEDBACK | options)
+    assert refused.value.code == code

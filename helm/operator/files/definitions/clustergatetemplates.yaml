@@ -239,6 +239,14 @@ spec:
                       - rule: has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)
                           || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))
                         message: highest must be greater than lowest and than 0; set both, or neither
+                    perUser:
+                      description: 'BusinessKPI: judge one value for each user, from all their requests
+                        within `kpi.maturity` of the first. Default: only the first request counts.'
+                      type: string
+                      enum:
+                      - Sum
+                      - Mean
+                      - MeanOfAll
                     counters:
                       description: 'Counters: the Prometheus series.'
                       type: object
@@ -568,6 +576,9 @@ spec:
                       24h}'
                   - rule: self.metric == 'BusinessKPI' || !has(self.kpi)
                     message: 'kpi: only supported for BusinessKPI; remove it, or change the metric'
+                  - rule: '!has(self.perUser) || (has(self.kpi) && (self.perUser == ''Sum'' || has(self.kpi.highest)))'
+                    message: 'perUser: needs a kpi, with lowest and highest for a mean; add them, or remove
+                      it'
                   - rule: self.metric == 'MeanAbsoluteError' || !has(self.error) || (self.metric == 'MeanSquaredError'
                       && !has(self.error.marginUnit))
                     message: 'error: only supported for MeanAbsoluteError, and without marginUnit for

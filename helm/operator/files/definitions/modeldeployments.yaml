@@ -216,6 +216,12 @@ spec:
                         default: /predict
                         maxLength: 256
                         pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                      method:
+                        description: 'Their method. `GET` needs the goal `feedback`. Default: `POST`.'
+                        type: string
+                        enum:
+                        - POST
+                        - GET
                       serverPath:
                         description: Path to which they are forwarded, if it differs, as with a path for
                           each version.
@@ -241,7 +247,7 @@ spec:
                         - Secret
                       example:
                         description: JSON body of a test request, which a revision must answer before
-                          it gets traffic.
+                          it gets traffic. For `GET`, it is a query that starts with `?`.
                         type: string
                         maxLength: 8192
                         minLength: 1
@@ -349,12 +355,15 @@ spec:
                     properties:
                       goal:
                         description: Finding a rare class, classifying, scoring, or estimating amounts.
+                          With `feedback`, responses are not read, and BusinessKPI gates judge the clicks
+                          or ratings that follow them.
                         type: string
                         enum:
                         - detect
                         - classify
                         - score
                         - amount
+                        - feedback
                       errorCap:
                         description: For amounts, about the 99th percentile of the absolute errors.
                         type: string
@@ -470,11 +479,17 @@ spec:
                 - rule: '!has(self.version) || self.digest == '''' || (has(self.image) && self.image.endsWith(self.digest))'
                   message: 'digest: only a package or an image can be verified; remove this field, or
                     use the digest of the image'
-                - rule: '!has(self.objective) || (self.objective.goal == ''classify'' ? (has(self.response)
-                    ? self.response.classes.size() : 0) > 0 : (has(self.response) ? self.response.classes.size()
-                    : 0) == (self.objective.goal == ''amount'' ? 0 : 2))'
+                - rule: '!has(self.objective) || self.objective.goal == ''feedback'' || (self.objective.goal
+                    == ''classify'' ? (has(self.response) ? self.response.classes.size() : 0) > 0 : (has(self.response)
+                    ? self.response.classes.size() : 0) == (self.objective.goal == ''amount'' ? 0 : 2))'
                   message: objective.goal does not fit response.classes; list two for detect and score,
                     all for classify, and none for amount
+                - rule: '(has(self.objective) && self.objective.goal == ''feedback'') ? (has(self.url)
+                    || has(self.image)) && !has(self.response) && !has(self.sample) && !(has(self.allowMirroring)
+                    && self.allowMirroring) && !(has(self.identity) && self.identity.probes.size() > 0)
+                    : !(has(self.request) && has(self.request.method) && self.request.method == ''GET'')'
+                  message: the goal feedback needs a url or an image, and GET needs that goal; with it,
+                    remove response, sample, allowMirroring and identity.probes
               strategy:
                 description: How a new model is rolled out.
                 type: object
@@ -987,6 +1002,14 @@ spec:
                       - rule: has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)
                           || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))
                         message: highest must be greater than lowest and than 0; set both, or neither
+                    perUser:
+                      description: 'BusinessKPI: judge one value for each user, from all their requests
+                        within `kpi.maturity` of the first. Default: only the first request counts.'
+                      type: string
+                      enum:
+                      - Sum
+                      - Mean
+                      - MeanOfAll
                     counters:
                       description: 'Counters: the Prometheus series.'
                       type: object
@@ -1316,6 +1339,9 @@ spec:
                       24h}'
                   - rule: self.metric == 'BusinessKPI' || !has(self.kpi)
                     message: 'kpi: only supported for BusinessKPI; remove it, or change the metric'
+                  - rule: '!has(self.perUser) || (has(self.kpi) && (self.perUser == ''Sum'' || has(self.kpi.highest)))'
+                    message: 'perUser: needs a kpi, with lowest and highest for a mean; add them, or remove
+                      it'
                   - rule: self.metric == 'MeanAbsoluteError' || !has(self.error) || (self.metric == 'MeanSquaredError'
                       && !has(self.error.marginUnit))
                     message: 'error: only supported for MeanAbsoluteError, and without marginUnit for
@@ -2436,7 +2462,8 @@ spec:
                 ? ''Observe'' : ''Guardrail'') != ''Observe''))'
               message: an External Canary has no built-in quality guardrail; add an Accuracy or MeanAbsoluteError
                 gate, or remove all steps
-            - rule: '!(has(self.model.url) || has(self.model.image)) || (has(self.model.response) && (has(self.model.response.prediction)
+            - rule: '!(has(self.model.url) || has(self.model.image)) || ((has(self.model.objective) &&
+                self.model.objective.goal == ''feedback'') || has(self.model.response) && (has(self.model.response.prediction)
                 || has(self.model.response.score)))'
               message: model.response does not select a prediction; set its prediction or score
             - rule: '!(has(self.model.url) || has(self.model.image)) || (!has(self.model.sample) || (has(self.model.request)
@@ -2746,6 +2773,12 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: &id004
+                            - POST
+                            - GET
                           serverPath:
                             description: See spec.
                             type: string
@@ -2762,7 +2795,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: &id004
+                            enum: &id005
                             - Caller
                             - Secret
                           example:
@@ -2846,17 +2879,18 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: &id005
+                        required: &id006
                         - goal
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: &id006
+                            enum: &id007
                             - detect
                             - classify
                             - score
                             - amount
+                            - feedback
                           errorCap:
                             description: See spec.
                             type: string
@@ -2965,6 +2999,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -2981,7 +3019,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3063,12 +3101,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3178,6 +3216,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3194,7 +3236,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3276,12 +3318,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3390,6 +3432,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3406,7 +3452,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3488,12 +3534,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3602,6 +3648,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3618,7 +3668,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3700,12 +3750,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -3814,6 +3864,10 @@ spec:
                             type: string
                             maxLength: 256
                             pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                          method:
+                            description: See spec.
+                            type: string
+                            enum: *id004
                           serverPath:
                             description: See spec.
                             type: string
@@ -3830,7 +3884,7 @@ spec:
                           credentials:
                             description: See spec.
                             type: string
-                            enum: *id004
+                            enum: *id005
                           example:
                             description: See spec.
                             type: string
@@ -3912,12 +3966,12 @@ spec:
                       objective:
                         description: See spec.
                         type: object
-                        required: *id005
+                        required: *id006
                         properties:
                           goal:
                             description: See spec.
                             type: string
-                            enum: *id006
+                            enum: *id007
                           errorCap:
                             description: See spec.
                             type: string
@@ -4035,10 +4089,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id007
+                  required: &id008
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id007
+                x-kubernetes-list-map-keys: *id008
                 x-kubernetes-list-type: map
               verdict:
                 description: Summary of the gate verdicts, such as `2 safe, 1 open`.
@@ -4759,10 +4813,10 @@ spec:
                       description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
                       type: string
                       maxLength: 128
-                  required: &id008
+                  required: &id009
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id008
+                x-kubernetes-list-map-keys: *id009
                 x-kubernetes-list-type: map
               backtest:
                 description: The backtest of the latest attempt, if it has one.
@@ -4915,6 +4969,10 @@ spec:
                                   type: string
                                   maxLength: 256
                                   pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                method:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 serverPath:
                                   description: See spec.
                                   type: string
@@ -4931,7 +4989,7 @@ spec:
                                 credentials:
                                   description: See spec.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 example:
                                   description: See spec.
                                   type: string
@@ -5013,12 +5071,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id005
+                              required: *id006
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id006
+                                  enum: *id007
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5187,6 +5245,10 @@ spec:
                                   type: string
                                   maxLength: 256
                                   pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                method:
+                                  description: See spec.
+                                  type: string
+                                  enum: *id004
                                 serverPath:
                                   description: See spec.
                                   type: string
@@ -5203,7 +5265,7 @@ spec:
                                 credentials:
                                   description: See spec.
                                   type: string
-                                  enum: *id004
+                                  enum: *id005
                                 example:
                                   description: See spec.
                                   type: string
@@ -5285,12 +5347,12 @@ spec:
                             objective:
                               description: See spec.
                               type: object
-                              required: *id005
+                              required: *id006
                               properties:
                                 goal:
                                   description: See spec.
                                   type: string
-                                  enum: *id006
+                                  enum: *id007
                                 errorCap:
                                   description: See spec.
                                   type: string
@@ -5767,6 +5829,10 @@ spec:
                                     type: string
                                     maxLength: 256
                                     pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
+                                  method:
+                                    description: See spec.
+                                    type: string
+                                    enum: *id004
                                   serverPath:
                                     description: See spec.
                                     type: string
@@ -5783,7 +5849,7 @@ spec:
                                   credentials:
                                     description: See spec.
                                     type: string
-                                    enum: *id004
+                                    enum: *id005
                                   example:
                                     description: See spec.
                                     type: string
@@ -5865,12 +5931,12 @@ spec:
                               objective:
                                 description: See spec.
                                 type: object
-                                required: *id005
+                                required: *id006
                                 properties:
                                   goal:
                                     description: See spec.
                                     type: string
-                                    enum: *id006
+                                    enum: *id007
                                   errorCap:
                                     description: See spec.
                                     type: string
@@ -6378,10 +6444,10 @@ spec:
                       description: Generation of the spec that the condition refers to.
                       type: integer
                       minimum: 0
-                  required: &id009
+                  required: &id010
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id009
+                x-kubernetes-list-map-keys: *id010
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45

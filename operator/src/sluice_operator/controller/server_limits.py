@@ -74,6 +74,9 @@ def _list_unchecked(server: Server) -> Iterator[str]:
     if not server.is_relayed:
         yield "failures that are not logged, latency, inputs and segments"
         return
+    if server.is_judged_on_feedback:
+        yield "the content of requests and responses, and losses that add up over several releases"
+        return
     if not server.sample:
         yield "input compatibility, segments and drift (set model.sample)"
     if not (server.request and server.request.rows):

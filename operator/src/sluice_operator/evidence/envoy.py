@@ -9,7 +9,8 @@ A request counts once Envoy has a response for the client.
 - Latency: `total` is the server's responses, and `bad` is those slower than the threshold, which
   must be a bucket edge. A request that timed out is slow at every edge. Other requests without a
   response have no duration. Envoy also times rejected requests, so their number is subtracted,
-  starting with the fastest responses.
+  starting with the fastest responses. A revision that is judged on feedback is timed until the
+  first part of a response, by `gateway/server.lua`.
 
 Mirrored requests count for the revision that received the copy. Envoy does not retry here, and
 fallbacks have their own clusters, so each request counts once.
@@ -53,6 +54,7 @@ TIME, TIMED_OUT = "upstream_rq_time", "upstream_rq_timeout"
 REJECTED, SUCCEEDED = "upstream_rq_4xx", "upstream_rq_2xx"
 NOT_BEGUN, BROKEN = "upstream_rq_per_try_timeout", "upstream_cx_protocol_error"
 """A relay's timeouts, and the streams that it has marked as failed after a successful status."""
+FIRST_PART = "lua.first_part."
 OUTAGE_REFRESH_SECONDS = 1.0
 _READ_ERRORS = (httpx.HTTPError, ValueError, TypeError, KeyError, AttributeError)
 NOTHING = Arm(total=0, bad=0)
@@ -84,6 +86,11 @@ class EnvoyStats:
     """Counters, by their full name."""
     buckets: Mapping[str, Mapping[float, int]]
     """Histograms by full name, each with the cumulative count at every edge."""
+
+    def find_times(self, revision: str) -> Mapping[float, int]:
+        """Return the histogram of a revision's response times, which is empty before the first."""
+        own = (one for name, one in self.buckets.items() if name.endswith(FIRST_PART + revision))
+        return next(own, None) or self.buckets.get(f"cluster.{revision}.{TIME}", {})
 
 
 class EnvoyEvidence:
@@ -143,7 +150,7 @@ class EnvoyEvidence:
     def _stats(self) -> EnvoyStats:
         names = f"{EXISTS}|{TOTAL}|{SUCCEEDED}|{REJECTED}|{BAD}|{TIME}|{TIMED_OUT}"
         names += f"|{NOT_BEGUN}|{BROKEN}"
-        wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({names})$"
+        wanted = rf"^{LAUNCH}$|{FIRST_PART}|^cluster\.[^.]+\.({names})$"
         form = {"filter": wanted, "format": "json", "histogram_buckets": "cumulative"}
         answer = self._client.get("/stats", params=form)
         answer.raise_for_status()
@@ -242,7 +249,7 @@ def _latency_edges(question: GateQuery, stats: EnvoyStats) -> tuple[float, ...]:
     before = _parse_cursor(question.cursor)
     if before is not None and before.edges:
         return before.edges
-    buckets = stats.buckets.get(f"cluster.{question.stable}.{TIME}", {})
+    buckets = stats.find_times(question.stable)
     fast = {edge / 1000: float(count) for edge, count in buckets.items()}
     return edges_near_p99({**fast, math.inf: max(fast.values(), default=0.0)})
 
@@ -265,7 +272,7 @@ def count_slow_requests(
                 )
 
     def slow(revision: str) -> tuple[int, tuple[int, ...]]:
-        buckets = stats.buckets.get(f"cluster.{revision}.{TIME}", dict.fromkeys(edges, 0))
+        buckets = stats.find_times(revision) or dict.fromkeys(edges, 0)
         late = (stats.values.get(f"cluster.{revision}.{one}", 0) for one in (TIMED_OUT, NOT_BEGUN))
         total = max(buckets.values()) + sum(late)
         return total, tuple(total - buckets[edge] for edge in edges)

@@ -15,7 +15,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from itertools import pairwise
 from typing import ClassVar
@@ -26,9 +26,10 @@ from sluice_core.errors import SpecError
 from sluice_core.text import format_count
 from sluice_core.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.feedback import FeedbackOutcomes
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey
-from sluice_ledger.queries import SkewOutcomesQuery
+from sluice_ledger.queries import FeedbackQuery, SkewOutcomesQuery
 from sluice_ledger.records import (
     BinnedScores,
     ErrorSums,
@@ -338,6 +339,26 @@ def sum_business_kpi(ledger: Ledger, name: str, question: GateQuery) -> Window:
     )
 
 
+def sum_feedback(ledger: Ledger, name: str, question: GateQuery) -> Window:
+    """Sum one value for each user whose first request has matured."""
+    assert question.kpi
+    fields = asdict(question.kpi)
+    # Before the split, every request of a user would count as their first.
+    queries = [
+        replace(due, cursor=max(due.cursor, due.users_since or 0))
+        for due in _maturity_queries(ledger, name, question)
+    ]
+    stable, candidate = (ledger.query(FeedbackQuery(**asdict(due), **fields)) for due in queries)
+    return Window(
+        gate=question.gate,
+        cursor=f"{stable.cursor},{candidate.cursor},{queries[0].users_since}",
+        stable=Arm(total=stable.count, bad=0),
+        candidate=Arm(total=candidate.count, bad=0),
+        worth=(_to_moments(stable), _to_moments(candidate)),
+        feedback=Arm(total=stable.rated + candidate.rated, bad=stable.outside + candidate.outside),
+    )
+
+
 def _count_matured(
     ledger: Ledger, name: str, question: GateQuery
 ) -> tuple[CohortSegments, CohortSegments, str]:
@@ -391,7 +412,7 @@ def _count_unlabelled(found: CohortCounts) -> Arm:
     return Arm(total=found.matured, bad=found.matured - found.labelled)
 
 
-def _to_moments(found: WorthOutcomes) -> KpiSums:
+def _to_moments(found: WorthOutcomes | FeedbackOutcomes) -> KpiSums:
     return KpiSums(count=found.count, total=found.total, squares=found.squares)
 
 
@@ -770,9 +791,8 @@ def _find_query(question: GateQuery) -> LedgerQuery | None:
         return count_matured_accuracy if question.maturity else count_accuracy
     if question.metric == Metric.PREDICTION_SHIFT:
         return _PREDICTION_QUERIES[question.answer]
-    if question.metric == Metric.FEATURE_SKEW:
-        return count_skew
-    return _MATURITY_QUERIES.get(question.metric)
+    is_per_user = question.kpi and question.kpi.per_user
+    return sum_feedback if is_per_user else _MATURITY_QUERIES.get(question.metric)
 
 
 _PAIRED_QUERIES: dict[str, LedgerQuery] = {
@@ -784,6 +804,7 @@ _MATURITY_QUERIES: dict[str, LedgerQuery] = {
     Metric.MEAN_ABSOLUTE_ERROR: sum_matured_errors,
     Metric.LABEL_COVERAGE: count_label_coverage,
     Metric.BUSINESS_KPI: sum_business_kpi,
+    Metric.FEATURE_SKEW: count_skew,
 }
 _PREDICTION_QUERIES: dict[str, LedgerQuery] = {
     AnswerPart.CLASS: count_classes,
@@ -801,4 +822,5 @@ _LEDGER_METHODS: dict[LedgerQuery | None, str] = {
     count_classes: "predicted_classes",
     count_scores: "binned_scores",
     sum_business_kpi: "worth_outcomes",
+    sum_feedback: "FeedbackQuery",
 }

@@ -16,6 +16,13 @@ end
 -- it by now. The client gets the server's own status.
 function envoy_on_response(handle)
   local headers = handle:headers()
+  -- Envoy times a whole stream, so local gates read this histogram instead. See evidence/envoy.py.
+  local timed = headers:get("x-sluice-timed")
+  if timed then
+    local milliseconds = tonumber(headers:get("x-envoy-upstream-service-time") or "")
+    headers:remove("x-sluice-timed")
+    if milliseconds then handle:stats():histogram("first_part." .. timed, "ms"):recordValue(milliseconds) end
+  end
   local status = headers:get("x-sluice-status")
   if not status then return end
   headers:remove("x-sluice-status")

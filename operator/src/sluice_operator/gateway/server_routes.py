@@ -29,7 +29,6 @@ IDLE_TIMEOUT = "3600s"
 _AT_ROOT = build_header("x-sluice-root", "1")
 """Keeps the relay from adding the prefix to redirects and cookies."""
 _UNRECORDED = build_header(FALLBACK_HEADER, "preview")
-_IS_POST = {"name": ":method", "string_match": {"exact": "POST"}}
 _ADAPTER = {
     SERVER_FILTER: build_typed(
         "envoy.extensions.filters.http.lua.v3.LuaPerRoute", name=SERVER_FILTER
@@ -46,6 +45,7 @@ class ServerPaths:
     serving: str
     """The revision for all other paths: stable, unless the candidate has all traffic."""
     timeout_seconds: int
+    method: str = "POST"
     is_transparent: bool = False
     """Whether all paths are open and no Secret is added, so the server alone admits callers."""
 
@@ -76,7 +76,8 @@ def _choose_paths(requests: Mapping[str, ServerRequest], routes: Routes) -> Serv
     if not serving:
         return None
     seconds = max(one.timeout_seconds for one in requests.values()) + TIMEOUT_MARGIN_SECONDS
-    return ServerPaths(predictions=requests[serving].path, serving=serving, timeout_seconds=seconds)
+    path, method = requests[serving].path, str(requests[serving].method or "POST")
+    return ServerPaths(predictions=path, serving=serving, timeout_seconds=seconds, method=method)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,13 +144,14 @@ class ServerRoutes:
             for name, one in self.filters.items()
         }
         options = {**self._timeouts, "prefix_rewrite": target}
+        method = {"name": ":method", "string_match": {"exact": self.paths.method}}
         bare = prefix + self.paths.predictions.removesuffix("/")
         for path in filter(None, (bare, f"{bare}/")):
             for more in self.unjudged:
-                match = {"path": path, "headers": [_IS_POST, *headers, *more]}
+                match = {"path": path, "headers": [method, *headers, *more]}
                 for rule in self.build_others(match, prefix_rewrite=target):
                     yield _add_header(rule, _UNRECORDED)
-            match = {"path": path, "headers": [_IS_POST, *headers]}
+            match = {"path": path, "headers": [method, *headers]}
             rules = build_revision_routes(
                 self.deployment, match, self.routes, self.testers, options
             )

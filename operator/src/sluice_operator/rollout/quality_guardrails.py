@@ -28,7 +28,7 @@ def list_quality_guardrails(
     spec: Spec, task: str, objective: ModelObjective | None, status: Status | None
 ) -> Iterator[Gate]:
     """Yield the guardrails that the spec's own gates do not replace."""
-    if not (task or objective) or spec.strategy.ungated:
+    if not (task or objective) or spec.strategy.ungated or spec.model.is_judged_on_feedback:
         return
     known = objective or ModelObjective(goal=CLASSIFY if task == CLASSIFICATION else AMOUNT)
     own, plan = find_quality_gates(spec, with_kpi=False), spec.strategy.plan

@@ -130,8 +130,10 @@ def _is_only_mirrored(spec: Spec, status: Status, judged: Revision) -> bool:
 
 
 def _kpi(gate: Gate) -> Kpi | None:
-    kpi = gate.kpi
-    return None if kpi is None else Kpi(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest)
+    if (kpi := gate.kpi) is None:
+        return None
+    per_user = str(gate.per_user or "")
+    return Kpi(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest, per_user=per_user)
 
 
 def _counters(gate: Gate) -> Counters | None:

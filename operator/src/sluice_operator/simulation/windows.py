@@ -342,6 +342,9 @@ def _read_kpi_values(
     aged = span.matured(question.maturity or _ZERO)
     who = (question.stable, question.candidate)
     stable, candidate = (_sum_kpi_values(aged, name, question.kpi, behaviour) for name in who)
+    if question.kpi and question.kpi.per_user:
+        rated = Arm(total=stable.count + candidate.count, bad=0)
+        return {"worth": (stable, candidate), "feedback": rated}
     return {"worth": (stable, candidate)}
 
 
@@ -366,6 +369,8 @@ def _sum_kpi_values(
 def _clip_to_bounds(value: float, kpi: Kpi | None) -> float:
     if kpi is None:
         return value
+    if kpi.per_user not in {"", "Sum"}:  # a simulated rating is at either end of its scale
+        return (kpi.highest if value > 0 else kpi.lowest) or 0.0
     low = value if kpi.lowest is None else max(value, kpi.lowest)
     return low if kpi.highest is None else min(low, kpi.highest)
 

@@ -238,6 +238,8 @@ class Kpi:
     """Lower clipping bound for each prediction's sum. None if values are unbounded."""
     highest: float | None = None
     """Upper clipping bound for each prediction's sum."""
+    per_user: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """See `Gate.per_user`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -449,6 +451,8 @@ class Window:
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: rows that are neither proven correct nor wrong. They are not in the arm."""
+    feedback: Annotated[Arm | None, Field(exclude_if=operator.not_)] = None
+    """With `Kpi.per_user`: both revisions' requests with feedback. Those out of range are bad."""
     share: int | None = None
     """SampleRatio: the candidate's desired percentage throughout the window, set by the core. None
     if it changed during the window or was not yet applied.

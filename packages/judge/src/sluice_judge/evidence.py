@@ -155,6 +155,8 @@ class Evidence:
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the sums of the windows' fields of these names."""
+    feedback: Annotated[Arm | None, Field(exclude_if=operator.not_)] = None
+    """The sum of the windows' field of this name."""
     spread: Spread = _NO_SPREAD
     safe_spread: Spread = _NO_SPREAD
     """Sums of the unbounded tests (`judge.unbounded_mean`, `judge.unbounded_error`). `spread`

@@ -79,6 +79,7 @@ def build_hypotheses(gate: Gate) -> GateHypotheses:
         min_coverage=_min_coverage(gate),
         lowest=kpi.lowest if kpi else None if highest_error is None else 0.0,
         highest=kpi.highest if kpi else highest_error,
+        per_user=str(gate.per_user or ""),
         in_target_unit=bool(gate.error and gate.error.margin_unit is MarginUnit.TARGET),
         maturity=labels.maturity.total_seconds() if labels else 0.0,
         assumes_random_labels=bool(labels and labels.assume_random),

@@ -115,6 +115,8 @@ class GateHypotheses:
     """Bounds of one prediction's value (BusinessKPI) or error (MeanAbsoluteError). Unless both are
     set, the test is asymptotic.
     """
+    per_user: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
+    """See `Gate.per_user`."""
     in_target_unit: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Paired MeanAbsoluteError: whether the margin is in the target's unit instead of a share."""
     maturity: Annotated[float, Field(exclude_if=operator.not_)] = 0.0

@@ -5,6 +5,7 @@ from sluice_judge.bounded_mean import BoundedMeanTest
 from sluice_judge.drift import FeatureDriftTest
 from sluice_judge.error_ratio import BoundedErrorRatioTest
 from sluice_judge.feature_skew import FeatureSkewTest
+from sluice_judge.feedback import FeedbackTest
 from sluice_judge.hypothesis import (
     ABSOLUTE,
     COVERAGE,
@@ -65,6 +66,8 @@ BOUNDED_TESTS: dict[tuple[str, str], SequentialTest] = {
 
 def choose_test(test: GateHypotheses) -> SequentialTest:
     """Return the sequential test for the hypotheses."""
+    if test.per_user:
+        return FeedbackTest()
     if test.kind == LATENCY and test.detail:
         return COMMON_TESTS[test.comparison]
     if test.is_bounded and (test.kind, test.comparison) in BOUNDED_TESTS:

@@ -73,24 +73,32 @@ class UnboundedMeanTest:
             return Effect()
         est = candidate / stable
         alphas = (test.alpha_safe, test.alpha_harm)
-        low, high = _bounds(evidence, est, alphas[::-1] if self.less_is_better else alphas)
+        variances = self._estimate_variances(test, evidence.worth)
+        low, high = _bounds(
+            evidence.spread, est, alphas[::-1] if self.less_is_better else alphas, variances
+        )
         return Effect(est=est, lo=low, hi=high)
 
     def summary(self, test: GateHypotheses, evidence: Evidence) -> str:
         """See `SequentialTest`."""
         return format_kpi(test, evidence, self.effect(test, evidence))
 
+    def _estimate_variances(self, test: GateHypotheses, worth: Worths) -> tuple[float, float]:
+        """Return the variances for the tests of safety and of harm. 0 gives no evidence."""
+        variance = estimate_variance(worth)
+        return variance, variance
+
     def _change(self, test: GateHypotheses, evidence: Evidence, window: Window) -> EvidenceUpdate:
         assert window.worth
         worth = add_kpi_sums(evidence.worth, window.worth)
         more = _weighted_means(window.worth)
         spread, safe_spread = _sum(evidence.spread, more), _sum(evidence.safe_spread, more)
-        variance, equal = estimate_variance(worth), np.ones(1)
+        variance, of_harm = self._estimate_variances(test, worth)
         if self.less_is_better:
-            harm = log_more(spread, variance, np.array([test.harm_ratio]))
+            harm = log_more(spread, of_harm, np.array([test.harm_ratio]))
             safe = log_less(safe_spread, variance, np.array([test.margin]))
         else:
-            harm = log_less(spread, variance, equal)
+            harm = log_less(spread, of_harm, np.ones(1))
             safe = log_more(safe_spread, variance, np.array([1.0 / test.margin]))
         log_harm = float(harm[0])
         late: dict[str, Any] = {}
@@ -107,7 +115,7 @@ class UnboundedMeanTest:
         self, test: GateHypotheses, evidence: Evidence, window: Worths
     ) -> tuple[float, float, float]:
         """Return the arguments of `add_late_gain`; zeros until earlier windows give the scale."""
-        variance = estimate_variance(evidence.worth) if evidence.worth else 0.0
+        variance = self._estimate_variances(test, evidence.worth)[1] if evidence.worth else 0.0
         if evidence.worth is None or not variance or not (window[0].count and window[1].count):
             return 0.0, 0.0, 0.0
         ratio, sign = (test.harm_ratio, 1.0) if self.less_is_better else (1.0, -1.0)
@@ -115,7 +123,7 @@ class UnboundedMeanTest:
         weights = (ratio**2 * weigh_stable, weigh_candidate)
         mean = evidence.worth[0].total / evidence.worth[0].count
         squares = sum(
-            weight * (_variance(sums) + (sums.total / sums.count - center) ** 2)
+            weight * (compute_variance(sums) + (sums.total / sums.count - center) ** 2)
             for weight, sums, center in zip(weights, window, (mean, ratio * mean), strict=True)
         )
         gain = sign * (candidate - ratio * stable)
@@ -143,7 +151,7 @@ def estimate_variance(worth: Worths) -> float:
     return (
         0.0
         if min(map(compute_effective_size, worth)) < MIN_EFFECTIVE_SIZE
-        else max(map(_variance, worth))
+        else max(map(compute_variance, worth))
     )
 
 
@@ -152,7 +160,8 @@ def compute_effective_size(moments: KpiSums) -> float:
     return moments.total**2 / moments.squares if moments.squares else 0.0
 
 
-def _variance(moments: KpiSums) -> float:
+def compute_variance(moments: KpiSums) -> float:
+    """Return the variance of the summed values, of which there must be at least one."""
     mean = moments.total / moments.count
     return max(moments.squares / moments.count - mean**2, 0.0)
 
@@ -189,18 +198,16 @@ def log_more(spread: Spread, variance: float, ratios: FloatArray) -> FloatArray:
 
 
 def _bounds(
-    evidence: Evidence, est: float, alphas: tuple[float, float]
+    spread: Spread, est: float, alphas: tuple[float, float], variances: tuple[float, float]
 ) -> tuple[float | None, float | None]:
     """Return the bounds where the two one-sided tests stop rejecting, each at its alpha."""
-    assert evidence.worth
-    variance = estimate_variance(evidence.worth)
 
     def too_low(logs: FloatArray) -> BoolArray:
-        found: BoolArray = log_more(evidence.spread, variance, np.exp(logs)) >= -log(alphas[0])
+        found: BoolArray = log_more(spread, variances[0], np.exp(logs)) >= -log(alphas[0])
         return found
 
     def too_high(logs: FloatArray) -> BoolArray:
-        found: BoolArray = log_less(evidence.spread, variance, np.exp(logs)) >= -log(alphas[1])
+        found: BoolArray = log_less(spread, variances[1], np.exp(logs)) >= -log(alphas[1])
         return found
 
     low = confidence_bound(too_low, -log(_FARTHEST), log(est))

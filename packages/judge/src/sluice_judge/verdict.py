@@ -7,6 +7,7 @@ from sluice_core.types import Verdict
 
 from sluice_judge.assumptions import describe_bursts, describe_change, describe_scope
 from sluice_judge.evidence import Effect, Evidence
+from sluice_judge.feedback import describe_range_problem
 from sluice_judge.formatting import format_progress, format_proof
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.label import describe_mismatch
@@ -94,6 +95,7 @@ def find_warning(test: GateHypotheses, evidence: Evidence) -> str:
     return (
         describe_sources(evidence)
         or describe_label_problem(test, evidence)
+        or describe_range_problem(evidence)
         or describe_bursts(test, evidence)
         or describe_change(test, evidence)
     )

@@ -18,6 +18,7 @@ from typing_extensions import override
 
 from sluice_ledger import archive_status as archive
 from sluice_ledger import logs, sums
+from sluice_ledger.feedback import FeedbackOutcomes, PerUser, sum_feedback
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage
@@ -468,6 +469,22 @@ class WorthOutcomesQuery(OfCohort[WorthOutcomes], name="worth"):
             squares=squares + int(count) * initial * initial,
             cursor=self._find_cursor(snapshot),
         )
+
+
+@dataclass(frozen=True, kw_only=True)
+class FeedbackQuery(OfCohort[FeedbackOutcomes], name="feedback"):
+    """Sum one value for each user whose first request has matured, from the events so far."""
+
+    name: Name
+    per_user: PerUser = "Sum"
+    lowest: Bound = None
+    highest: Bound = None
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> FeedbackOutcomes:
+        values, cursor = self._build_values(snapshot), self._find_cursor(snapshot)
+        rows = snapshot.read_user_events(values) if snapshot.select(sums.ANY_MATURE, values) else ()
+        return sum_feedback(rows, self.per_user, self.lowest, self.highest, cursor)
 
 
 @dataclass(frozen=True, kw_only=True)

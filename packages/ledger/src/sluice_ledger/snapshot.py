@@ -17,6 +17,26 @@ OWNED = "deployment = :deployment"
 """The SQL condition for the rows of one deployment."""
 OF_REVISION = f"{OWNED} AND revision = :revision"
 
+USER_EVENTS = """
+WITH entered AS ({first}), related AS (
+    SELECT sequence, request_id FROM entered
+    UNION
+    SELECT sequence, other.request_id FROM entered
+    JOIN subject AS own ON own.request_id = entered.request_id
+    JOIN subject AS other ON other.subject = own.subject WHERE seen <> 0
+)
+SELECT related.sequence, related.request_id, value FROM related
+LEFT JOIN event ON event.request_id = related.request_id AND name = :name
+WHERE {is_served} ORDER BY event.at, event.sequence
+"""
+"""`first` selects each user's first request, and `is_served` keeps the later ones of a revision."""
+SERVED_LATER = """EXISTS (
+    SELECT 1 FROM {0} AS later WHERE later.request_id = related.request_id AND NOT mirrored
+    AND deployment || '' = :deployment AND revision = :revision
+    AND later.sequence + 0 >= related.sequence
+)"""
+"""The expressions keep the database from scanning all predictions of the revision."""
+
 
 @dataclass(frozen=True, slots=True)
 class StoredErrors:
@@ -73,6 +93,15 @@ class Snapshot(ABC):
     @abstractmethod
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         """Count a revision's scores after the cursor by bin, and the predictions without one."""
+
+    @abstractmethod
+    def read_user_events(self, values: Values) -> Rows:
+        """Return the requests that a revision has served to the users of a mature cohort.
+
+        Each row has a number for the user, a request ID, and the value of one of its events called
+        `name`, or None if it has none. Events are in the order in which they happened. A request
+        that names no user is a user of its own.
+        """
 
     @abstractmethod
     def has_predictions(self, values: Values) -> bool:

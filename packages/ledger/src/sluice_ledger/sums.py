@@ -52,6 +52,7 @@ SELECT ({_MATURED}), {_sum("later - earlier", "later * later - earlier * earlier
 ) AS clipped
 """
 """The increments of each prediction's sum telescope, so they add up to its final value."""
+ANY_MATURE = f"SELECT 1 FROM cohort WHERE {_MATURE} LIMIT 1"
 _PAIRS = f"""
 SELECT {_OUTCOMES}, (SELECT {_sum("pairs")} FROM waiting WHERE {_PAIR})
 FROM paired WHERE {_PAIR} AND {_NEW}

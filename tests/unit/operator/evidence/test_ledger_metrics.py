@@ -275,3 +275,16 @@ def test_the_ledger_query_of_each_metric_can_be_formatted(source):
         "BusinessKPI": "ledger: worth_outcomes('a'), worth_outcomes('b')",
         "ErrorRate": "",
     }
+
+
+def test_feedback_counts_no_user_before_the_split(world, ledger, source):
+    kpi = Kpi(name="purchase", per_user="Sum")
+    first = ask(source, "BusinessKPI", kpi=kpi, only_copies=True)
+    for requests in (["r1", "r2"], ["r3", "r4"]):
+        ledger.append_predictions([answered(one, subject="ann") for one in requests])
+        ledger.append_events([happened(one, one) for one in requests])
+        world.clock.turn(60)
+    world.clock.turn(3600)
+    found = ask(source, "BusinessKPI", first.cursor, kpi=kpi)
+    assert found.worth[0] == KpiSums(count=1, total=2, squares=4)
+    assert found.feedback == Arm(total=2, bad=0)

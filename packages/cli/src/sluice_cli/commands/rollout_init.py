@@ -80,7 +80,10 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     ] = False,
     classes: Annotated[str, _option("--classes", "A,B", "all classes, in the model's order")] = "",
     objective: Annotated[
-        str, _option("--objective", "GOAL", "classify, detect, score or amount")
+        str, _option("--objective", "GOAL", "classify, detect, score, amount or feedback")
+    ] = "",
+    rating_scale: Annotated[
+        str, _option("--rating-scale", "LOW,HIGH", "feedback is a rating, not a click or revenue")
     ] = "",
     positive: Annotated[str, _option("--positive", "CLASS", "the class of interest")] = "",
     rows: Annotated[str, _option("--rows", "JMESPATH", "the rows of a request")] = "",

@@ -109,6 +109,17 @@ class KeyFigure(ApiModel):
     """Upper clipping bound for each prediction's sum of values."""
 
 
+class PerUser(StrEnum):
+    """How the events of a user's requests become one value."""
+
+    SUM = "Sum"
+    """Their sum, for clicks or revenue. A request adds at least 0, and at most `highest`."""
+    MEAN = "Mean"
+    """The mean rating of the rated requests. The latest rating of a request counts."""
+    MEAN_OF_ALL = "MeanOfAll"
+    """The mean rating of all requests. One without a rating counts as `lowest`."""
+
+
 class MarginUnit(StrEnum):
     """The unit of the margin of a Paired MeanAbsoluteError gate."""
 
@@ -174,6 +185,9 @@ class Gate(ApiModel):
     """Cost: the costs of the two kinds of error."""
     kpi: KeyFigure | None = None
     """BusinessKPI: the business metric."""
+    per_user: PerUser | None = None
+    """BusinessKPI: judge one value for each user, from all their requests within `kpi.maturity` of
+    the first. Default: only the first request counts."""
     counters: CounterPair | None = None
     """Counters: the Prometheus series."""
     answer: AnswerPart | None = None
@@ -249,7 +263,7 @@ class Gate(ApiModel):
         """Omit newer fields that are unset, because saved rehearsals are keyed by the `repr`."""
         given = super().__repr_args__()
         newer = {"by", "error", "tolerance", "max_burst", "detect_late_harm", "min_days"}
-        newer |= {"positive", "costs", "confirm_bursts", "hold_on_suspicion", "on_harm"}
+        newer |= {"positive", "costs", "confirm_bursts", "hold_on_suspicion", "on_harm", "per_user"}
         return [(name, value) for name, value in given if name not in newer or value is not None]
 
 

@@ -35,11 +35,22 @@ class Credentials(StrEnum):
     SECRET = "Secret"  # noqa: S105 - the kind of object
 
 
+class Method(StrEnum):
+    """The HTTP method of the requests that are judged."""
+
+    POST = "POST"
+    GET = "GET"
+
+
 class ServerRequest(ApiModel):
     """The requests that ask the server for predictions."""
 
     path: UrlPath = "/predict"
     """Path to which callers POST for predictions. Only these are split, mirrored and judged."""
+    method: Annotated[Method | None, Field(exclude_if=operator.not_)] = Field(
+        default=None, repr=False
+    )
+    """Their method. `GET` needs the goal `feedback`. Default: `POST`."""
     server_path: UrlPath | None = None
     """Path to which they are forwarded, if it differs, as with a path for each version."""
     other_paths: tuple[UrlPath, ...] = Field(default=(), max_length=16)
@@ -51,7 +62,8 @@ class ServerRequest(ApiModel):
     )
     """With `Caller`, only test requests use `secretName`. Default: `Secret`, for every caller."""
     example: Annotated[str, Field(min_length=1, max_length=MAX_EXAMPLE_LENGTH)] | None = None
-    """JSON body of a test request, which a revision must answer before it gets traffic."""
+    """JSON body of a test request, which a revision must answer before it gets traffic. For `GET`,
+    it is a query that starts with `?`."""
     rows: Expression | None = None
     """JMESPath expression for the input rows of a request. With it, the number of predictions is
     checked. `sample` requires it.
@@ -110,13 +122,15 @@ class ServerGoal(StrEnum):
     CLASSIFY = "classify"
     SCORE = "score"
     AMOUNT = "amount"
+    FEEDBACK = "feedback"
 
 
 class ServerObjective(ApiModel):
     """What the model is for, which selects its quality guardrails."""
 
     goal: ServerGoal
-    """Finding a rare class, classifying, scoring, or estimating amounts."""
+    """Finding a rare class, classifying, scoring, or estimating amounts. With `feedback`, responses
+    are not read, and BusinessKPI gates judge the clicks or ratings that follow them."""
     error_cap: Annotated[LargeDecimal, Field(gt=0)] | None = None
     """For amounts, about the 99th percentile of the absolute errors."""
 
@@ -192,6 +206,11 @@ class Server(ApiModel):
     def is_relayed(self) -> bool:
         """Whether Sluice forwards requests to the server. Otherwise it only receives logs."""
         return bool(self.url or self.image)
+
+    @property
+    def is_judged_on_feedback(self) -> bool:
+        """Whether its responses have no predictions that labels could judge."""
+        return self.objective is not None and self.objective.goal is ServerGoal.FEEDBACK
 
     @property
     def signs_in_callers(self) -> bool:

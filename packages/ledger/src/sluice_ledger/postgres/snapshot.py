@@ -15,7 +15,16 @@ from typing_extensions import override
 from sluice_ledger.postgres.request_index import RequestIndex, list_unindexed_days
 from sluice_ledger.records import Score, ScoreBins
 from sluice_ledger.score import MAX_SCORES
-from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
+from sluice_ledger.snapshot import (
+    OF_REVISION,
+    OWNED,
+    SERVED_LATER,
+    USER_EVENTS,
+    Rows,
+    Snapshot,
+    StoredErrors,
+    Values,
+)
 
 _ERROR_SUMS = """
 COALESCE(SUM(sign * {0}) FILTER (WHERE {0} < 'Infinity'), 0),
@@ -75,6 +84,22 @@ LEFT JOIN prediction
 ON request_id = asked.id AND row_index = asked.place AND day = ANY(CAST(:days AS date[]))
 AND asked.scope IN (deployment, '*')
 """
+_COHORT_BOUNDS = f"""
+SELECT COALESCE(
+    (SELECT sequence FROM cohort WHERE {OF_REVISION} AND tick <= :cursor
+     ORDER BY tick DESC LIMIT 1),
+    (SELECT MAX(sequence) FROM cohort WHERE {OWNED} AND tick <= :cursor), 0
+), (SELECT sequence FROM cohort WHERE {OF_REVISION} AND tick > :horizon ORDER BY tick LIMIT 1)
+"""
+"""Arrival numbers around a cohort, because predictions have no index by tick."""
+_USER_EVENTS = USER_EVENTS.format(
+    first=f"""
+    SELECT sequence, request_id, seen FROM prediction
+    WHERE {OF_REVISION} AND sequence > 0 AND sequence > :after AND sequence <= :until
+    AND tick > :cursor AND tick <= :horizon AND row_index = 0 AND NOT mirrored AND seen <= :since
+    """,
+    is_served=SERVED_LATER.format("prediction"),
+)
 _COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
 
 
@@ -134,6 +159,11 @@ class PostgresSnapshot(Snapshot):
         found = {place: int(count) for place, count in rows}
         places = range(len(bins.edges), -1, -1)
         return tuple(found.get(place, 0) for place in places), found[None]
+
+    @override
+    def read_user_events(self, values: Values) -> Rows:
+        ((after, until),) = self.select(_COHORT_BOUNDS, values)
+        return self.select(_USER_EVENTS, {**values, "after": after, "until": until or self.last})
 
     @override
     def has_predictions(self, values: Values) -> bool:

@@ -11,7 +11,15 @@ from typing_extensions import override
 from sluice_ledger.absolute_error import sum_errors
 from sluice_ledger.records import Score, ScoreBins
 from sluice_ledger.score import MAX_SCORES, count_by_bin, parse_score
-from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
+from sluice_ledger.snapshot import (
+    OF_REVISION,
+    SERVED_LATER,
+    USER_EVENTS,
+    Rows,
+    Snapshot,
+    StoredErrors,
+    Values,
+)
 from sluice_ledger.sqlite import predictions
 from sluice_ledger.sqlite.write import unpack_errors
 
@@ -21,6 +29,17 @@ SELECT revision, mirrored, {size}, at, 1, segments FROM {table} LEFT JOIN {tags}
 WHERE request_id IN (:request, :qualified) AND +deployment = :deployment
 """
 _ANY = f"SELECT 1 FROM {{}} WHERE {OF_REVISION} AND sequence > :cursor LIMIT 1"  # noqa: S608
+_START = "COALESCE((SELECT earliest FROM moment WHERE tick > {} ORDER BY tick LIMIT 1), :last + 1)"
+_FIRST = f"""
+SELECT sequence, request_id, COALESCE(seen, 0) AS seen FROM {{}} LEFT JOIN {{}} USING (sequence)
+WHERE {OF_REVISION} AND {{}} = 0 AND NOT mirrored AND COALESCE(seen, 0) <= :since
+AND sequence >= {_START.format(":cursor")} AND sequence < {_START.format(":horizon")}
+"""  # noqa: S608
+_USER_EVENTS = USER_EVENTS.format(
+    first=f"{_FIRST.format('prediction', 'tag', 'row')} UNION ALL"
+    f" {_FIRST.format('block', 'block_tag', 'first_row')}",
+    is_served=f"({SERVED_LATER.format('prediction')} OR {SERVED_LATER.format('block')})",
+)
 # A row that has a label is never in a block.
 _LATEST_LABELS = """
 SELECT label.request_id, label.row, prediction.deployment, revision, prediction.sequence
@@ -80,6 +99,10 @@ class SqliteSnapshot(Snapshot):
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         found = predictions.read_new(self.connection, bins.score, values)
         return count_by_bin(map(parse_score, found), bins.edges)
+
+    @override
+    def read_user_events(self, values: Values) -> Rows:
+        return self.select(_USER_EVENTS, {**values, "last": self.last})
 
     @override
     def has_predictions(self, values: Values) -> bool:

@@ -1,6 +1,7 @@
 """Forwards the requests below the base path. All other routes are those of a model server."""
 
 import asyncio
+import os
 import re
 import time
 from collections.abc import Awaitable
@@ -14,7 +15,7 @@ from typing_extensions import override
 
 from sluice_serving.admission import MAX_SHARED_BYTES, MAX_TINY_BYTES
 from sluice_serving.asgi.app import ModelApp
-from sluice_serving.caller_guard import find_refusal
+from sluice_serving.caller_guard import GATEWAY_ONLY, find_refusal
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.http_body import (
     MAX_SMALL_BYTES,
@@ -28,7 +29,7 @@ from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import check_request_id
 from sluice_serving.relay.links import LINK_HEADERS
-from sluice_serving.relay.model import REJECTIONS, RESPONSES, SUCCESSES, RelayedModel
+from sluice_serving.relay.model import REJECTIONS, RESPONSES, RelayedModel
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.streams import (
     SILENCE_SECONDS,
@@ -37,7 +38,14 @@ from sluice_serving.relay.streams import (
     Transfer,
     is_streamed,
 )
-from sluice_serving.relay.upstream import WITHOUT_BODY, Headers, Reply, Upload, UpstreamError
+from sluice_serving.relay.upstream import (
+    SUCCESSES,
+    WITHOUT_BODY,
+    Headers,
+    Reply,
+    Upload,
+    UpstreamError,
+)
 from sluice_serving.request_id import (
     MIRROR_HEADER,
     REQUEST_ID_HEADER,
@@ -51,6 +59,8 @@ STATUS_HEADER = b"x-sluice-status"
 """The server's status in a response that gates must count as failed. The gateway restores it."""
 PROBLEM_HEADER = b"x-sluice-problem"
 ID_HEADER = b"x-sluice-request-id"
+TIMED_HEADER = b"x-sluice-timed"
+"""Makes the local gateway record the time until a response begins, for the named revision."""
 ROOT_HEADER = "x-sluice-root"
 """Set by the gateway if the caller's base URL has no path."""
 COPY_GRACE_SECONDS = 0.25
@@ -81,6 +91,7 @@ class RelayApp(ModelApp):
         self.prediction_path = model.base_path + self._request.path
         self._base, self._path = model.base_path.encode(), self._request.path.encode()
         self._writable = tuple(f"{one.rstrip('/')}/".encode() for one in self._request.other_paths)
+        self._is_local = os.environ.get(GATEWAY_ONLY) == "1"
         self._parsing = ThreadPoolExecutor(1, "parser")
         """Parses one large body at a time, because that takes many times its size in memory."""
 
@@ -140,7 +151,7 @@ class RelayApp(ModelApp):
         if origin := own.get("x-sluice-origin"):
             headers.append((b"origin", origin.encode("latin-1")))
         query = scope["query_string"] and b"?" + scope["query_string"]
-        if scope["method"] != "POST" or path != self._path:
+        if scope["method"] != self._request.method or path != self._path:
             self._check_other_path(scope["method"], path)
             length = int(own.get("content-length", 0))
             sent = (
@@ -214,6 +225,8 @@ class RelayApp(ModelApp):
         except BaseException:
             self._count(relay, identity, HTTPStatus.INTERNAL_SERVER_ERROR.value, None, began)
             raise
+        if relay.is_judged_on_feedback:
+            await self._await_feedback(relay, identity, headers, body, reply)
         if self._is_traced:
             describe_prediction(self._model, own, None if failure else identity.request_id)
         request_id = encode_header(identity.request_id).encode()
@@ -229,6 +242,29 @@ class RelayApp(ModelApp):
         self._count(relay, identity, reply.status, failure, began)
         return reply
 
+    async def _await_feedback(
+        self,
+        relay: RelayService,
+        identity: RequestIdentity,
+        headers: Headers,
+        body: bytes,
+        reply: Reply,
+    ) -> None:
+        """Record a request however it ends, because users also rate failures."""
+        if not reply.stream:
+            await self._read_id(relay, identity, dict(headers), body)
+        self._model.backlog.add(partial(relay.record_request, identity))
+        if self._is_local and self._model.settings and not identity.fallback:
+            reply.headers.append((TIMED_HEADER, self._model.settings.revision.encode()))
+
+    async def _read_id(
+        self, relay: RelayService, identity: RequestIdentity, named: dict[bytes, bytes], body: bytes
+    ) -> None:
+        if self._request.id:
+            loop = asyncio.get_running_loop()
+            found = await loop.run_in_executor(self._parsing, relay.find_id, body, named)
+            identity.request_id = found or identity.request_id
+
     async def _stream(
         self,
         caller: Caller,
@@ -239,7 +275,9 @@ class RelayApp(ModelApp):
         began: float,
     ) -> None:
         """Send a stream, and count it with the time until its first part."""
-        transfer = JudgedTransfer(reply, caller, is_copy=identity.mirrored)
+        transfer = JudgedTransfer(
+            reply, caller, is_copy=identity.mirrored, is_timed=relay.is_judged_on_feedback
+        )
         left = began + self._request.timeout_seconds + COPY_GRACE_SECONDS - time.perf_counter()
         try:
             await transfer.send(left if identity.mirrored else None)
@@ -249,7 +287,7 @@ class RelayApp(ModelApp):
             self._count(relay, identity, status, failure, began, transfer.first_at)
         end = "failed" if failure else "complete" if transfer.is_complete else "abandoned"
         relay.problems.count_stream(end)
-        if end == "complete" and transfer.body:
+        if end == "complete" and transfer.body and not relay.is_judged_on_feedback:
             whole = Reply(reply.status, reply.headers, bytes(transfer.body))
             await self._record(relay, identity, dict(caller.scope["headers"]), body, whole)
 
@@ -286,17 +324,20 @@ class RelayApp(ModelApp):
         try:
             seconds, target = self._find_timeout(identity), model.server_path + query
             reply = await model.upstream.send(
-                "POST", target, headers, body, seconds, share, partial(is_streamed, query, body)
+                self._request.method,
+                target,
+                headers,
+                body,
+                seconds,
+                share,
+                partial(is_streamed, query, body),
             )
         except UpstreamError as error:
             return _describe_failure(error), error.with_traceback(None)
         reply.headers = _keep_end_to_end(reply.headers)
         if reply.stream:
             relay.identity.note_version(dict(reply.headers), None)
-            if self._request.id:
-                loop = asyncio.get_running_loop()
-                found = await loop.run_in_executor(self._parsing, relay.find_id, body, named)
-                identity.request_id = found or identity.request_id
+            await self._read_id(relay, identity, named, body)
             return reply, None
         if reply.status in SUCCESSES:
             failure = await self._record(relay, identity, named, body, reply)
@@ -324,6 +365,8 @@ class RelayApp(ModelApp):
         body: bytes,
         reply: Reply,
     ) -> UpstreamError | None:
+        if relay.is_judged_on_feedback:
+            return relay.find_error(reply)
         if (size := len(body) + len(reply.body)) <= MAX_SMALL_BYTES:
             is_tiny = size <= MAX_TINY_BYTES and b"content-encoding" not in headers
             most = min(MAX_SMALL_BYTES, relay.limit)

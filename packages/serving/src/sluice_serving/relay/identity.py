@@ -37,7 +37,7 @@ class Identity:
         """Keep the version of a successful response, if it has one."""
         if self._header:
             self._version = headers.get(self._header, b"").decode("latin-1") or self._version
-        elif self._field:
+        elif self._field and document is not None:
             with suppress(UnreadableBodyError):
                 self._version = str(self._field.select(document))
 

@@ -5,9 +5,12 @@ import json
 import os
 import time
 from collections.abc import Callable
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
+from string import punctuation
 from typing import Any, TypeVar
+from urllib.parse import quote
 
 from sluice_package.errors import PackageError
 from typing_extensions import override
@@ -25,7 +28,8 @@ from sluice_serving.relay.credentials import Credentials, read_credentials
 from sluice_serving.relay.identity import digest_predictions
 from sluice_serving.relay.links import Links
 from sluice_serving.relay.service import RelayService
-from sluice_serving.relay.upstream import Reply, Upstream, UpstreamError
+from sluice_serving.relay.streams import is_streamed
+from sluice_serving.relay.upstream import SUCCESSES, Reply, Upstream, UpstreamError
 from sluice_serving.response import build_parameters, describe_inputs
 from sluice_serving.served_model import ServedModel
 from sluice_serving.settings import RuntimeSettings, load_settings
@@ -37,7 +41,7 @@ WATCH_SECONDS = 2.0
 PROBE_SECONDS = 60.0
 TLS_WATCH_SECONDS = 10.0
 MAX_QUOTED_LENGTH = 250
-SUCCESSES, REDIRECTS, REJECTIONS = range(200, 300), range(300, 400), range(400, 500)
+REDIRECTS, REJECTIONS = range(300, 400), range(400, 500)
 RESPONSES = MemoryBudget(16 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
 Reading = TypeVar("Reading")
 
@@ -129,6 +133,8 @@ class RelayedModel(ServedModel):
 
     async def _follow_server(self, relay: RelayService, settings: RuntimeSettings) -> None:
         interface = relay.package.describe_interface() | await self._wait_for_server(relay)
+        if relay.is_judged_on_feedback:
+            interface["objective"] = {"goal": "feedback", "is_declared": True}
         await self._identify(relay)
         INTERFACES.publish(settings, interface)
         self._interface, self.ready = json.dumps(interface), True
@@ -157,10 +163,10 @@ class RelayedModel(ServedModel):
 
     async def _identify(self, relay: RelayService, *, has_restarted: bool = False) -> None:
         """Accept new answers to the probes only if they repeat, as some models are random."""
-        identity, example = relay.identity, self.server.request.example.encode()
+        identity, example = relay.identity, self.server.request.example
         try:
             if has_restarted and identity.has_version and example:
-                await self._send_test(example, relay.read_probe)
+                await self._send_example(relay)
             if (digest := await self._send_probes(relay)) != identity.digest:
                 identity.digest = digest if digest == await self._send_probes(relay) else ""
         except (UpstreamError, HttpError) as error:
@@ -175,13 +181,11 @@ class RelayedModel(ServedModel):
 
     async def _wait_for_server(self, relay: RelayService) -> dict[str, Any]:
         """Return what the test request adds to the interface."""
-        body, pause = self.server.request.example.encode(), CONNECT_SECONDS
+        pause = CONNECT_SECONDS
         while True:
             try:
                 await self.upstream.check_connection()
-                return (
-                    {"example": await self._send_test(body, relay.describe_example)} if body else {}
-                )
+                return await self._send_example(relay) if self.server.request.example else {}
             except (UpstreamError, HttpError) as error:
                 is_down = isinstance(error, UpstreamError) and error.code == "UpstreamUnreachable"
                 action = f"fails the test request to {self.server_path.decode()}: it "
@@ -190,14 +194,32 @@ class RelayedModel(ServedModel):
             await asyncio.sleep(pause)
             self._rotate_credentials(relay)
 
+    async def _send_example(self, relay: RelayService) -> dict[str, Any]:
+        body = self.server.request.example.encode()
+        if not relay.is_judged_on_feedback:
+            return {"example": await self._send_test(body, relay.describe_example)}
+        if error := await self._send_test(body, lambda _, reply: relay.find_error(reply)):
+            raise error
+        return {}
+
     async def _send_test(self, body: bytes, read: Callable[[bytes, Reply], Reading]) -> Reading:
         plain = {b"content-type": JSON, b"accept": b"*/*", b"user-agent": b"sluice-relay"}
         headers = list((plain | self.upstream.credentials.headers).items())
         seconds = self.server.request.timeout_seconds
+        method = self.server.request.method
+        query, sent = (
+            (quote(body, safe=punctuation).encode(), b"") if method == "GET" else (b"", body)
+        )
+        is_stream = partial(is_streamed, query, sent) if self.server.is_judged_on_feedback else None
         with Share(RESPONSES) as share:
             reply = await self.upstream.send(
-                "POST", self.server_path, headers, body, seconds, share
+                method, self.server_path + query, headers, sent, seconds, share, is_stream
             )
+        if reply.stream:  # it may never end
+            try:
+                reply.body = await reply.stream.read_part()
+            finally:
+                reply.stream.release()
         if reply.status not in SUCCESSES:
             found = self.describe_status(reply.status, is_test=True)
             text = " ".join(reply.body[:MAX_SMALL_BYTES].decode(errors="replace").split())

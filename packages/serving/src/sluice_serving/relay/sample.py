@@ -99,7 +99,7 @@ def _choose_objective(
     given = server.objective
     keeps_positive = found.positive and not (given or server.response.get("positive"))
     return Objective(
-        goal=given.goal if given else found.goal,
+        goal=Goal(given.goal) if given and not server.is_judged_on_feedback else found.goal,
         is_declared=given is not None,
         positive=found.positive if keeps_positive else reader.positive,
         has_probabilities=reader.has_confidence,

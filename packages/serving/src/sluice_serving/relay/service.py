@@ -49,6 +49,9 @@ from sluice_serving.traffic_recorder import TrafficRecorder
 
 MAX_FIELDS = 50
 _NO_ROWS = NamedColumns({})
+_NO_PREDICTION = Predictions(predictions=[0.0], confidences=None)
+_PLACEHOLDER = {"prediction": "`0`"}
+"""Stands for a response that is judged on feedback, because the ledger joins events to rows."""
 _ANY_SPELLING = {
     "default": {"omitted": True, "booleans": True, "true": ("true", "1"), "false": ("false", "0")},
     "columns": {},
@@ -87,7 +90,9 @@ class RelayService:
             SettingsError: The example does not fit them.
         """
         self._settings, request = settings, server.request
-        self._reader = reader = PredictionReader(server.response)
+        self.is_judged_on_feedback = server.is_judged_on_feedback
+        response = _PLACEHOLDER if self.is_judged_on_feedback else server.response
+        self._reader = reader = PredictionReader(response)
         self._rows = Expression("request.rows", request.rows) if request.rows else None
         self._id = Expression("request.id", request.id) if request.id else None
         self.package = package = build_package(server, reader, sample)
@@ -99,7 +104,7 @@ class RelayService:
         self._parser = RequestParser(package.contract, package.profile, _ANY_SPELLING)
         self._fixed_rows: set[int] = set()
         """The number of predictions for a single record, such as the days of a forecast."""
-        if request.example:
+        if request.example and not self.is_judged_on_feedback:
             self._check_example(request.example.encode())
         for number, probe in enumerate(server.identity.probes, 1):
             if not self._read_request(probe.encode(), {}, self.limit).counts:
@@ -140,6 +145,28 @@ class RelayService:
         answer = self._read_response(reply, request.counts, most)[1]
         identity.request_id = request.request_id or identity.request_id
         return partial(self._record, identity, request, answer, time.time())
+
+    def record_request(self, identity: RequestIdentity) -> None:
+        """Record which revision served a request, so that its feedback counts for that one."""
+        if self._recorders and not identity.fallback:
+            answered = AnsweredRequest(
+                *(identity.request_id, identity.mirrored, _NO_PREDICTION, time.time(), {}),
+                subject=identity.subject,
+                row_subjects=self._subjects.find(identity, _NO_ROWS, 1),
+            )
+            self._recorders[0].record(answered)
+
+    def find_error(self, reply: Reply) -> UpstreamError | None:
+        """Return the error in a small successful response, which need not be JSON."""
+        headers, document = dict(reply.headers), None
+        with suppress(UnreadableBodyError, BodyTooLargeError):
+            if len(reply.body) <= MAX_SMALL_BYTES:
+                document = self._parse(reply.body, headers, MAX_SMALL_BYTES)[0]
+        self.identity.note_version(headers, document)
+        if type(document) is dict and document.get("error"):
+            problem = f"sent an error with HTTP {reply.status}"
+            return UpstreamError(problem, code="UpstreamFailed")
+        return None
 
     def find_id(self, body: bytes, headers: Mapping[bytes, bytes]) -> str:
         """Return what `request.id` selects, or an empty string."""

@@ -1,6 +1,6 @@
 """`parameters.server` of `model-settings.json`, which is a plain `spec.model`."""
 
-from typing import Any
+from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
@@ -15,6 +15,7 @@ class RequestSettings(_Section):
     """`spec.model.request`."""
 
     path: str = "/predict"
+    method: str = "POST"
     server_path: str = ""
     other_paths: tuple[str, ...] = ()
     credentials: str = "Secret"
@@ -27,7 +28,7 @@ class RequestSettings(_Section):
 class ObjectiveSettings(_Section):
     """`spec.model.objective`."""
 
-    goal: Goal
+    goal: Goal | Literal["feedback"]
     error_cap: float | None = Field(default=None, gt=0)
 
 
@@ -47,3 +48,8 @@ class RelaySettings(_Section):
     response: dict[str, Any] = Field(default_factory=dict)
     identity: IdentitySettings = IdentitySettings()
     objective: ObjectiveSettings | None = None
+
+    @property
+    def is_judged_on_feedback(self) -> bool:
+        """Whether requests are recorded without reading a prediction."""
+        return self.objective is not None and self.objective.goal == "feedback"

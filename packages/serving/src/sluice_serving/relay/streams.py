@@ -13,8 +13,7 @@ from typing_extensions import override
 from sluice_serving.asgi.protocol import TRANSPORT
 from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError, receive_in_time
 from sluice_serving.http_response import Receive, Scope, Send
-from sluice_serving.relay.model import SUCCESSES
-from sluice_serving.relay.upstream import Headers, Reply, UpstreamError
+from sluice_serving.relay.upstream import SUCCESSES, Headers, Reply, UpstreamError
 
 SILENCE_SECONDS = 3500.0
 """The longest pause within a stream. The gateway allows an hour."""
@@ -93,13 +92,13 @@ class Transfer:
         assert reply.stream is not None
         self._reply, self._stream, self._caller = reply, reply.stream, caller
         self.failure: UpstreamError | None = None
-        self.is_complete = False
+        self.is_complete = self._has_begun = self._waits_for_part = False
 
     async def send(self, seconds: float | None = None) -> None:
         """End the response as the server does, unless the caller leaves or the time is up first."""
-        head = {"status": self._reply.status, "headers": self._reply.headers}
         try:
-            await self._caller.send({"type": "http.response.start", **head})
+            if not self._waits_for_part:
+                await self._begin()
             with suppress(DisconnectedError, TimeoutError):
                 async with asyncio.timeout(seconds):
                     await self._caller.attend(self._pass_parts())
@@ -107,10 +106,17 @@ class Transfer:
             self.failure = error.with_traceback(None)
         finally:
             self._stream.release()
+        await self._begin()
         if self.failure:
             await self._caller.hang_up(self._mark_failure())
         else:
             await self._caller.send({"type": "http.response.body"})
+
+    async def _begin(self) -> None:
+        if not self._has_begun:
+            self._has_begun = True
+            head = {"status": self._reply.status, "headers": self._reply.headers}
+            await self._caller.send({"type": "http.response.start", **head})
 
     async def _pass_parts(self) -> None:
         while part := await self._stream.read_part():
@@ -119,6 +125,7 @@ class Transfer:
         self.is_complete = True
 
     async def _pass_part(self, part: bytes) -> None:
+        await self._begin()
         await self._caller.send({"type": "http.response.body", "body": part, "more_body": True})
 
     def _mark_failure(self) -> bytes:
@@ -128,8 +135,10 @@ class Transfer:
 class JudgedTransfer(Transfer):
     """The streamed response to a prediction request, which gates count."""
 
-    def __init__(self, reply: Reply, caller: Caller, *, is_copy: bool) -> None:
+    def __init__(self, reply: Reply, caller: Caller, *, is_copy: bool, is_timed: bool) -> None:
+        """With `is_timed`, the head waits for the first part, as the gateway times the head."""
         super().__init__(reply, caller)
+        self._waits_for_part = is_timed
         reply.headers.append((b"connection", b"close"))  # no later response may follow the mark
         self._is_copy, self._tail = is_copy, b"\n"
         self.first_at: float | None = None

@@ -30,6 +30,7 @@ CONNECT_SECONDS = 5.0
 MAX_HEAD_BYTES = 64 << 10
 MAX_UNREAD_BYTES = 32 << 10
 """A stream pauses while its caller is this far behind."""
+SUCCESSES = range(200, 300)
 WITHOUT_BODY = frozenset({204, 304})
 _STATUSES, _ERRORS = range(200, 600), range(500, 600)
 Headers: TypeAlias = list[tuple[bytes, bytes]]

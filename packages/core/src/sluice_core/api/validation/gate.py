@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from sluice_core.api.gate import KeyFigure
+from sluice_core.api.gate import KeyFigure, PerUser
 from sluice_core.api.metric import (
     ALPHA,
     BURST_METRICS,
@@ -289,6 +289,14 @@ def _kpi_has_a_span(gate: Gate) -> str:
     return ".kpi: highest must be greater than lowest and than 0; set both, or neither"
 
 
+_PER_USER = "perUser: needs a kpi, with lowest and highest for a mean; add them, or remove it"
+
+
+def _per_user_fits(gate: Gate) -> str:
+    is_complete = gate.kpi and (gate.per_user is PerUser.SUM or gate.kpi.highest is not None)
+    return "" if gate.per_user is None or is_complete else f".{_PER_USER}"
+
+
 def _threshold_is_an_edge(gate: Gate) -> str:
     if gate.threshold is None or gate.threshold in map(parse_duration, LATENCY_EDGES):
         return ""
@@ -555,6 +563,12 @@ FIELD = (
         "highest must be greater than lowest and than 0; set both, or neither",
         _kpi_has_a_span,
         at=f"{_GATE}.kpi",
+    ),
+    _build_rule(
+        "per-user-fits-the-kpi",
+        "!has(self.perUser) || (has(self.kpi) && (self.perUser == 'Sum' || has(self.kpi.highest)))",
+        _PER_USER,
+        _per_user_fits,
     ),
     _build_rule(
         "error-is-not-needed",

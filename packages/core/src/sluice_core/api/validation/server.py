@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 
 from sluice_core.api.metric import Metric
-from sluice_core.api.server import SERVER_PREFIX, Server, is_server_uri
+from sluice_core.api.server import SERVER_PREFIX, Method, Server, is_server_uri
 from sluice_core.api.v1alpha1 import BackendType, Model, Spec, StrategyType
 from sluice_core.api.validation.rule import Rule, SectionRules
 
@@ -31,10 +31,19 @@ def _mirrors(spec: Spec) -> bool:
 
 
 def _fits_goal(model: Model, _: Spec) -> bool:
-    if model.objective is None:
+    if model.objective is None or model.is_judged_on_feedback:
         return True
     count = len(model.response.classes) if model.response else 0
     return {"amount": count == 0, "classify": count > 0}.get(model.objective.goal, count == _BINARY)
+
+
+def _fits_feedback(model: Model, _: Spec) -> bool:
+    if not model.is_judged_on_feedback:
+        return not (model.request and model.request.method is Method.GET)
+    probes = model.identity and model.identity.probes
+    return model.is_relayed and not (
+        model.response or model.sample or model.allow_mirroring or probes
+    )
 
 
 def _build_relay_rule(
@@ -51,6 +60,7 @@ def _build_relay_rule(
 
 
 _CLASSES = "(has(self.response) ? self.response.classes.size() : 0)"
+_IS_FEEDBACK = "(has({0}.objective) && {0}.objective.goal == 'feedback')"
 SERVER = (
     _MODEL.build(
         name="model-is-a-package-or-a-server",
@@ -121,11 +131,24 @@ SERVER = (
     _MODEL.build(
         name="goal-fits-the-classes",
         at="spec.model",
-        cel=f"!has(self.objective) || (self.objective.goal == 'classify' ? {_CLASSES} > 0"
+        cel="!has(self.objective) || self.objective.goal == 'feedback'"
+        f" || (self.objective.goal == 'classify' ? {_CLASSES} > 0"
         f" : {_CLASSES} == (self.objective.goal == 'amount' ? 0 : 2))",
         holds=_fits_goal,
         message="objective.goal does not fit response.classes; list two for detect and score, all"
         " for classify, and none for amount",
+    ),
+    _MODEL.build(
+        name="feedback-reads-no-predictions",
+        at="spec.model",
+        cel=f"{_IS_FEEDBACK.format('self')} ? (has(self.url) || has(self.image))"
+        " && !has(self.response) && !has(self.sample)"
+        " && !(has(self.allowMirroring) && self.allowMirroring)"
+        " && !(has(self.identity) && self.identity.probes.size() > 0)"
+        " : !(has(self.request) && has(self.request.method) && self.request.method == 'GET')",
+        holds=_fits_feedback,
+        message="the goal feedback needs a url or an image, and GET needs that goal; with it,"
+        " remove response, sample, allowMirroring and identity.probes",
     ),
     _RESPONSE.build(
         name="classifier-lists-its-classes",
@@ -165,9 +188,12 @@ SERVER = (
     ),
     _build_relay_rule(
         "response-has-a-prediction",
-        "has(self.model.response)"
+        f"{_IS_FEEDBACK.format('self.model')} || has(self.model.response)"
         " && (has(self.model.response.prediction) || has(self.model.response.score))",
-        lambda one, _: one.response and (one.response.prediction or one.response.score),
+        lambda one, _: (
+            one.is_judged_on_feedback
+            or (one.response and (one.response.prediction or one.response.score))
+        ),
         "model.response does not select a prediction; set its prediction or score",
     ),
     _build_relay_rule(

@@ -32,6 +32,7 @@ from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count
 from sluice.services.own_server import detect
 from sluice.services.own_server.detect import BINARY, ask_for
+from sluice.services.own_server.feedback import TIMEOUT_SECONDS, check_feedback_options
 from sluice.services.own_server.identity import draft_identity
 from sluice.services.own_server.options import Server
 from sluice.services.own_server.probe import (
@@ -123,7 +124,7 @@ def _format_url(model: Object) -> str:
 def _normalize(given: Server) -> Server:
     """Check the options that need no request, and spell the classes as the ledger does."""
     passed = list_options(given)
-    for name in sorted({"url", "request"} - passed):
+    for name in sorted({"url", "request"} - passed - check_feedback_options(given, passed)):
         raise ask_for("a server needs its URL and one request", Text("pass {}", _name_option(name)))
     for name in sorted(passed & _NEEDS.keys()):
         if _NEEDS[name] not in passed:
@@ -135,9 +136,9 @@ def _normalize(given: Server) -> Server:
                 "{} and {} exclude each other", _name_option(pair[0]), _name_option(pair[1])
             )
             raise SpecError(problem, hint="omit one of them", code="ConflictingArguments")
-    if given.objective not in {"", *Goal}:
+    if given.objective not in {"", *api.ServerGoal}:
         problem = Text("{--objective} is {!r}", given.objective)
-        raise SpecError(problem, hint=f"use {' or '.join(Goal)}", code="InvalidObjective")
+        raise SpecError(problem, hint=f"use {' or '.join(api.ServerGoal)}", code="InvalidObjective")
     _check("secret", secretName=given.secret or None)
     positive = class_text(given.positive)
     return replace(
@@ -225,6 +226,41 @@ def draft_model(
     return model | ({"allowMirroring": True} if given.allow_mirroring else {}), policy
 
 
+def draft_feedback_model(target: Target, given: Server) -> Object:
+    """Return `spec.model` for a service whose responses are not read.
+
+    Raises:
+        SpecError: An option is invalid, or a server responds with an error.
+        ExternalError: A server is unavailable.
+    """
+    given = _normalize(given)
+    url, is_get, query = given.url.partition("?")
+    model, urls = _locate(replace(given, url=url))
+    request = {**model["request"], "timeoutSeconds": TIMEOUT_SECONDS}
+    bodies = [] if given.request is None else read_bodies(given.request, "--request")
+    if is_get:
+        bodies, request = [None], request | {"method": "GET", "example": f"?{query}"}
+    elif bodies:
+        request |= _keep_example(bodies[0])
+    else:
+        warn(Text("without {--request}, new versions are not tested before they get traffic"))
+    if given.request_id:
+        check_ids(given.request_id, bodies)
+        request["id"] = given.request_id
+    model = {**model, "request": request, "objective": {"goal": api.ServerGoal.FEEDBACK.value}}
+    secret = read_secret(target, given.secret, urls) if given.secret else {}
+    replies = [
+        [send_request(one + is_get + query, bodies[0], secret, accepts_any=True)]
+        for one in (urls if bodies and given.response is None else ())
+    ]
+    if replies and (identity := draft_identity(given, (), replies)):
+        model["identity"] = identity
+    if given.secret:
+        save_secret(target, given.secret, secret)
+        model["secretName"] = given.secret
+    return model
+
+
 def admit_callers(model: Object, *, has_access: bool) -> Object:
     """Return a new deployment's `spec.model`, with which the server decides what callers may do.
 
@@ -269,7 +305,7 @@ def redraft_model(target: Target, name: str, given: Server, body: Object) -> Obj
     if passed <= {"url", "image", "version"}:
         model = move_model(current, given.image or given.url, str(given.version), "url")
     else:
-        drafted, _ = draft_model(target, name, given, lambda _: None, is_new=False)
+        drafted = _draft_again(target, name, given, current)
         kept = {k: v for k, v in current.get("request", {}).items() if k != "serverPath"}
         request = kept | drafted["request"] | {"path": kept.get("path", api.ServerRequest().path)}
         access = body["spec"].get("access")
@@ -284,6 +320,15 @@ def redraft_model(target: Target, name: str, given: Server, body: Object) -> Obj
     baseline = build_baseline(stable) if is_alike else current.get("baseline")
     is_correction = not stable and model["version"] == (baseline or current)["version"]
     return {**model, "baseline": build_baseline(model if is_correction else baseline or current)}
+
+
+def _draft_again(target: Target, name: str, given: Server, current: Object) -> Object:
+    feedback = api.ServerGoal.FEEDBACK.value
+    if (given.objective or current.get("objective", {}).get("goal")) != feedback:
+        return draft_model(target, name, given, lambda _: None, is_new=False)[0]
+    drafted = draft_feedback_model(target, replace(given, objective=feedback))
+    request = {key: one for key, one in drafted["request"].items() if key != "timeoutSeconds"}
+    return {key: one for key, one in drafted.items() if key != "identity"} | {"request": request}
 
 
 def _keep_example(request: Any) -> dict[str, str]:

@@ -15,7 +15,7 @@ from sluice_components.project.yaml_document import parse_value
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import parse_documents
 from sluice_core.api.scalars import format_duration
-from sluice_core.api.server import BASE_PATH
+from sluice_core.api.server import BASE_PATH, ServerGoal
 from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
 
@@ -23,7 +23,8 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
-from sluice.services.own_server.draft import admit_callers, draft_model
+from sluice.services.own_server.draft import admit_callers, draft_feedback_model, draft_model
+from sluice.services.own_server.feedback import build_feedback_gate
 from sluice.services.own_server.log_only import draft_log_spec
 from sluice.services.own_server.options import Server
 from sluice.services.policy.canary_policy import build_canary_gate
@@ -82,6 +83,10 @@ _SLOW_GATES: Final = "\n  # The same for a server that usually takes longer." + 
     ' margin: "2", tolerance: "1.5", alpha: "0.002"}'
     for one in ("500ms", "2500ms")
 )
+_SEND_FEEDBACK: Final = (
+    "\nname each user in the header x-sluice-user, and send events called `feedback` with the"
+    " request ID from the response header x-sluice-request-id"
+)
 _COMMENTS: Final = {
     "version": "To roll out the next version, change these two lines and apply the file again.",
     "request": "Each version must answer `example` before it gets traffic.",
@@ -115,7 +120,8 @@ def format_manifest(
         )
     with choose_installation(target).open_services() as services:
         namespace, needs_token = inspect_cluster(services)
-    if server.log_only:
+    is_feedback = server.objective == ServerGoal.FEEDBACK
+    if server.log_only and not is_feedback:
         spec = draft_log_spec(server, labels, has_labels=has_labels)
         text = _LOG_TEMPLATE.format(
             metadata=_dump({"name": name} | ({"namespace": namespace} if namespace else {})),
@@ -129,9 +135,13 @@ def format_manifest(
         return text
     is_shadow = server.allow_mirroring
     build = build_default_gate if is_shadow else build_canary_gate
-    model, gate = draft_model(
-        target, name, server, partial(build, has_labels=has_labels, labels=labels)
-    )
+    if is_feedback:
+        gate = build_feedback_gate(server, labels, has_labels=has_labels)
+        model = draft_feedback_model(target, server)
+    else:
+        model, gate = draft_model(
+            target, name, server, partial(build, has_labels=has_labels, labels=labels)
+        )
     model = admit_callers(model, has_access=needs_token)
     if server.image and is_governed(open_rollouts(target), {}):
         model = {**model, "digest": model["image"].partition("@")[2]}
@@ -176,7 +186,8 @@ def write_manifest(target: Target, name: str, server: Server, file: Path, **poli
         call = f'log("{name}", version="{server.version or 1}", request_id=ID, prediction=VALUE)'
         return steps + f"\nthen call {call} on a sluice_client.PredictionLogger"
     gateway = choose_installation(target).format_gateway()
-    return steps + f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
+    steps += f"\ncallers then use the base URL {gateway}{BASE_PATH.format(deployment=name)}"
+    return steps + _SEND_FEEDBACK * (server.objective == ServerGoal.FEEDBACK)
 
 
 def _report_allowlist(model: Object) -> None:

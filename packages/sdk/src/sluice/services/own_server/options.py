@@ -40,7 +40,9 @@ class Server:
     classes: Sequence[Any] = ()
     """All classes, in the order of the server's probabilities."""
     objective: str = ""
-    """`classify`, `detect`, `score` or `amount`."""
+    """`classify`, `detect`, `score` or `amount`, or `feedback` for a service without labels."""
+    rating_scale: Sequence[Any] = ()
+    """With `feedback`, the lowest and highest rating. Unset for clicks or revenue."""
     positive: Any = ""
     """The class of interest, if there are two."""
     rows: str = ""

@@ -116,8 +116,13 @@ def save_secret(target: Target, name: str, keys: Mapping[str, str]) -> None:
         inform(f"stored the credentials in {folder}")
 
 
-def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Answer:
+def send_request(
+    url: str, request: Any, secret: Mapping[str, str], *, accepts_any: bool = False
+) -> Answer:
     """Return the JSON response. Redirects are not followed, and time and size are limited.
+
+    With `accepts_any`, only the first part of a response is read, and need not be JSON. A request
+    of None is then sent with GET.
 
     Raises:
         ExternalError: There was no complete response.
@@ -126,7 +131,7 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Answer:
     headers = _build_headers(secret)
     try:
         with ThreadPoolExecutor(1) as pool:  # a notebook's thread has an event loop already
-            post = _post(url, request, headers, secret.get(AUTHORITY))
+            post = _post(url, request, headers, secret.get(AUTHORITY), accepts_any=accepts_any)
             response, body = pool.submit(asyncio.run, post).result()
     except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
         late = f"no complete response within {TIMEOUT_SECONDS:g} seconds"
@@ -143,15 +148,25 @@ def send_request(url: str, request: Any, secret: Mapping[str, str]) -> Answer:
         hint = Text("check the credentials of {--secret}") if headers else hint
     elif response.is_success:
         try:
-            return Answer(json.loads(body), dict(response.headers))
+            is_opaque = accepts_any and not _is_json(body)
+            return Answer(None if is_opaque else json.loads(body), dict(response.headers))
         except (ValueError, RecursionError):
             problem = f"{response.headers.get('content-type', '')!r} that is not one JSON document"
+            hint += Text(", or judge a service without labels with {--objective feedback}")
     else:
         text = body.decode(errors="replace")
         for word in " ".join(headers.values()).split():  # a debug page may repeat them
             text = text.replace(word, "***")
         problem += f": {text[:_EXCERPT]!r}"
     raise SpecError(f"{url} responded with {problem}", hint=hint, code="UnexpectedResponse")
+
+
+def _is_json(body: bytearray) -> bool:
+    try:
+        json.loads(body)
+    except (ValueError, RecursionError):
+        return False
+    return True
 
 
 def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
@@ -164,10 +179,13 @@ def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
 
 
 async def _post(
-    url: str, request: Any, headers: dict[str, str], authority: str | None
+    url: str, request: Any, headers: dict[str, str], authority: str | None, *, accepts_any: bool
 ) -> tuple[httpx.Response, bytearray]:
     trust = ssl.create_default_context(cadata=authority) if authority else None
     plain, body = {"content-type": "application/json", "accept-encoding": "identity"}, bytearray()
+    method, sent = (
+        ("GET", None) if accepts_any and request is None else ("POST", json.dumps(request))
+    )
     async with (
         asyncio.timeout(TIMEOUT_SECONDS),
         httpx.AsyncClient(
@@ -176,10 +194,10 @@ async def _post(
             trust_env=False,
             timeout=2 * TIMEOUT_SECONDS,
         ) as http,
-        http.stream("POST", url, content=json.dumps(request), headers=plain | headers) as response,
+        http.stream(method, url, content=sent, headers=plain | headers) as response,
     ):
         async for chunk in response.aiter_bytes():
             body += chunk
-            if len(body) > MAX_BYTES:
+            if len(body) > MAX_BYTES or accepts_any:
                 break
     return response, body

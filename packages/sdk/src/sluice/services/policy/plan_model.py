@@ -57,6 +57,8 @@ def read_model(uri: str, target: Target, workspace: Path, folder: Path) -> Plann
 
 def describe_server(server: Server) -> PlannedModel:
     """Return what the spec states about a user's own server, which has no hold-out figures."""
+    if server.is_judged_on_feedback:
+        return PlannedModel(purpose="earn feedback from its users", may_have_segments=False)
     response = server.response or ServerResponse()
     classes, usual = response.classes, Goal.CLASSIFY if response.classes else Goal.AMOUNT
     objective = Objective(
