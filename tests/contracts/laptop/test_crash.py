@@ -8,6 +8,7 @@ import signal
 import time
 from contextlib import suppress
 
+import httpx
 import pytest
 from sluice_core.message import get_code
 from support.cli.printed import find_line
@@ -92,7 +93,36 @@ def test_a_dead_envoy_is_reported_with_the_location_of_its_log(laptop):
     assert (seen["phase"], seen["error"]) == ("Progressing", "")
 
 
-def test_a_killed_installation_leaves_no_process_and_resumes(laptop):
+def test_no_request_is_lost_while_the_controller_is_killed_and_restarted(laptop):
+    with laptop.users() as users:
+        _, candidate, half = trying(laptop, users)
+        before, processes, began = laptop.view(), laptop.processes(), time.monotonic()
+        os.kill(controller := laptop.controller(), signal.SIGKILL)
+        eventually(lambda: not is_alive(controller))
+        moment = time.monotonic()
+        eventually(lambda: len(users.of(candidate, sent_after=moment)) > 10)
+        shown = laptop.run("rollout", "get", "loans").out
+        assert "nothing is judged" in " ".join(shown.split())
+        assert "no requests are served" not in shown
+        laptop.up()
+        moment = time.monotonic()
+        eventually(lambda: len(users.of(candidate, sent_after=moment)) > 10)
+    assert not users.failures(sent_after=began)
+    assert laptop.processes() == processes
+    served = before["gates"][0]["samples"] + len(users.of(candidate, sent_after=began))
+    after = laptop.until(lambda seen: seen["gates"][0]["samples"] >= served - 5, within=20)
+    assert (after["attempt"], after["observed"]["weights"]) == (before["attempt"], half)
+    assert "unattended" not in after
+    labels = f"http://127.0.0.1:{laptop.port}/v1/labels"
+    records = [{"request_id": "r", "label": "1", "at": 1}]
+    assert httpx.post(labels, json={"records": records}, trust_env=False).is_success
+    assert {status.weight for status in decisions(laptop)} == {0, 50}
+
+    old = laptop.kill("envoy")  # an adopted process is supervised like any other
+    eventually(lambda: laptop.processes().get("envoy") not in {None, old})
+
+
+def test_down_after_a_crash_leaves_no_process_and_the_rollout_resumes(laptop):
     _, candidate, half = trying(laptop)
     with laptop.users(per_second=40) as users:
         eventually(lambda: len(users.of(candidate)) > 20)
@@ -105,7 +135,10 @@ def test_a_killed_installation_leaves_no_process_and_resumes(laptop):
 
     os.kill(controller, signal.SIGKILL)
 
-    eventually(lambda: not any(is_alive(pid) for pid in [controller, *pids]))
+    eventually(lambda: not is_alive(controller))
+    assert "has stopped" in laptop.sluice("down")
+    assert not any(map(is_alive, pids))
+    assert "no requests are served" in laptop.view()["message"]
     laptop.up()
     after = laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == half)
     assert (after["attempt"], after["phase"]) == (before["attempt"], "Progressing")

@@ -24,8 +24,7 @@ def nothing_up(tmp_path):
     """A local installation in which nothing runs before or after the test."""
     laptop = Laptop(folder=tmp_path, in_process=True)
     yield laptop
-    if lock_owner_pid(laptop.home) is not None:
-        laptop.sluice("down")
+    local.stop(laptop.home.root)
 
 
 def test_up_prints_its_address_and_down_leaves_no_process(nothing_up):
@@ -125,7 +124,8 @@ def test_up_keeps_its_address_after_a_crash_and_a_failed_start_but_not_after_dow
     laptop, host = nothing_up, "127.0.0.2"
     laptop.sluice(*laptop.up_words(), "--host", host)
     pids = [laptop.controller(), *children_of(laptop.controller())]
-    os.kill(pids[0], signal.SIGKILL)
+    for pid in pids:  # as in a power failure
+        os.kill(pid, signal.SIGKILL)
     eventually(lambda: not any(map(is_alive, pids)))
     plain = ("up", "--workspace", str(laptop.folder / "workspace"))
     with socket.create_server((host, laptop.port)):
@@ -135,3 +135,19 @@ def test_up_keeps_its_address_after_a_crash_and_a_failed_start_but_not_after_dow
 
     laptop.sluice("down")
     assert local.choose_address(laptop.home.root, None, None) == (9000, "127.0.0.1")
+
+
+def test_a_failed_takeover_keeps_the_gateway_and_another_port_replaces_it(nothing_up):
+    laptop = nothing_up
+    os.kill(controller := laptop.up(), signal.SIGKILL)
+    eventually(lambda: not is_alive(controller))
+    envoy = laptop.processes()["envoy"]
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        refused = laptop.run(*laptop.up_words(), "--metrics-port", str(taken.getsockname()[1]))
+    assert "PortTaken" in refused.err
+    assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
+
+    (laptop.port,) = free_ports(1)
+    laptop.up()
+    assert not is_alive(envoy)
+    assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND

@@ -15,9 +15,11 @@ import yaml
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
 from sluice_core.api.load import parse
+from sluice_core.local.pid_file import read_pid_file
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import PortPool
+from sluice_operator.local.survivors import list_survivors
 from sluice_operator.rollout.revision import build_revision
 
 from support.cli import command_line
@@ -194,8 +196,8 @@ class Laptop:
 
     def processes(self) -> dict[str, int]:
         """`envoy` and each running revision, with their process IDs."""
-        children = children_of(self.controller())
-        return {role: child for child in children if (role := role_of(child))}
+        files = list_survivors(self.home.root)
+        return {one.parent.name: pid for one in files if (pid := read_pid_file(one))}
 
     def kill(self, role: str, how: signal.Signals = signal.SIGKILL) -> int:
         """Send a signal to Envoy, or to the model server of a revision."""
@@ -244,13 +246,6 @@ def children_of(pid: int) -> Sequence[int]:
     """Processes that a process has started and that still run."""
     found = Path(f"/proc/{pid}/task").glob("*/children")
     return [int(child) for file in found for child in text_of(file).split()]
-
-
-def role_of(pid: int) -> str:
-    """The role of a process in an installation; empty if it has just exited."""
-    command = text_of(Path(f"/proc/{pid}/cmdline")).split("\0")
-    folder = next((word for word in command if "/servers/" in word), "")
-    return Path(folder).name or ("envoy" if any("envoy" in word for word in command) else "")
 
 
 def text_of(file: Path) -> str:

@@ -28,6 +28,7 @@ from sluice_operator.local.model_servers import (
     resolve_path,
 )
 from sluice_operator.local.runtime import Runtime
+from sluice_operator.local.survivors import read_admin_port, stop_survivors
 from sluice_operator.local.traffic_shift import TrafficShifter
 from sluice_operator.rollout.model_interface import ModelInterface
 
@@ -55,6 +56,8 @@ class LocalEngineConfig:
     """The loopback port to which Envoy forwards labels and events."""
     verdict_port: int | None = None
     """The loopback port to which Envoy forwards requests for verdicts."""
+    is_lasting: bool = False
+    """Whether Envoy and the servers outlive a crash of this process, for the next one to adopt."""
 
     @property
     def is_exposed(self) -> bool:
@@ -63,7 +66,10 @@ class LocalEngineConfig:
 
 
 class LocalEngine:
-    """A local `ServingEngine`. As a context manager, it stops all its processes on exit."""
+    """A local `ServingEngine`. As a context manager, it stops all its processes on exit.
+
+    If they are lasting and have had traffic, an exception leaves them running.
+    """
 
     def __init__(
         self, config: LocalEngineConfig, runtime: Runtime, resolve: Resolve = resolve_path
@@ -73,7 +79,9 @@ class LocalEngine:
         server_config = _server_config(config, runtime, resolve, pool)
         self._layout = _envoy_layout(config, pool)
         self._servers = server_config.folder / "servers"
-        self._envoy = Envoy(self._layout, server_config.folder / "logs" / "envoy.log")
+        self._config, self._keeps_traffic = config, False
+        log = server_config.folder / "logs" / "envoy.log"
+        self._envoy = Envoy(self._layout, log, is_lasting=config.is_lasting)
         self._envoy_supervisor = self._envoy.supervisor()
         self._model_servers = ModelServers(server_config, self._wake_up)
         self._traffic = TrafficShifter(
@@ -91,21 +99,42 @@ class LocalEngine:
         return self._envoy.admin.url
 
     def start(self) -> None:
-        """Start Envoy without routes, and return once it is listening.
+        """Start Envoy without routes, or adopt a lasting one, and return once it is listening.
+
+        Adopted routes do not change until `resume`.
 
         Raises:
             PortTakenError: Another program listens on the chosen port.
             ServingEngineError: Envoy does not start. The message includes its output.
         """
+        if self._envoy.adopt():
+            self._keeps_traffic = True
+            self._traffic.take_over()
+        else:
+            self._reset()
+        self._envoy_supervisor.start()
+        self._await_envoy()
+        deadline = time.monotonic() + START_SECONDS
+        while self._traffic.is_taking_over and time.monotonic() < deadline:
+            time.sleep(0.02)
+        self._thread.start()
+
+    def resume(self) -> None:
+        """Finish the start, after `route` has been called for every deployment."""
+        with self._lock:
+            self._keeps_traffic = self._config.is_lasting
+            self._traffic.resume()
+            self._converge()
+        self._wake_up()
+
+    def _reset(self) -> None:
+        stop_survivors(self._config.folder)
         require_free_port(self._layout.port, "--port", self._layout.host)
         require_free_port(self._layout.admin_port, "--admin-port")
         shutil.rmtree(self._servers, ignore_errors=True)
         self._envoy.publish_clusters({})
         self._envoy.publish_access({})
         self._envoy.publish_routes({})
-        self._envoy_supervisor.start()
-        self._await_envoy()
-        self._thread.start()
 
     def observe(self, name: str) -> ServingStatus:
         """See `ServingEngine.observe`."""
@@ -187,13 +216,14 @@ class LocalEngine:
     def __enter__(self) -> Self:
         try:
             self.start()
-        except BaseException:
-            self.close()
+        except BaseException as error:
+            self.__exit__(type(error))
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        if error is None or not self._keeps_traffic:
+            self.close()
 
     def _await_envoy(self) -> None:
         deadline = time.monotonic() + START_SECONDS
@@ -241,6 +271,7 @@ def _server_config(
         resolve=resolve,
         pool=pool,
         feature_store=config.feature_store,
+        is_lasting=config.is_lasting,
     )
 
 
@@ -248,7 +279,7 @@ def _envoy_layout(config: LocalEngineConfig, pool: PortPool) -> EnvoyLayout:
     folder = config.folder.absolute() / "envoy"
     return EnvoyLayout(
         port=config.port,
-        admin_port=config.admin_port or pool.acquire(),
+        admin_port=config.admin_port or read_admin_port(config.folder) or pool.acquire(),
         folder=folder,
         host=config.host,
         label_port=config.label_port,

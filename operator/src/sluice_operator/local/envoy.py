@@ -1,5 +1,6 @@
 """The Envoy process in front of all revisions, and the files that it watches."""
 
+import json
 import ssl
 import threading
 import time
@@ -22,15 +23,20 @@ from sluice_operator.local import envoy_config
 from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.supervisor import Health, Supervisor
+from sluice_operator.local.survivors import PID_FILE
 from sluice_operator.local.watched_file import write_watched_json
 
 QUIET_SECONDS = 8.0
+ADOPT_TRIES = 5
 
 
 class Envoy:
     """The Envoy `Program`. Its files persist, so it restarts with the same routes."""
 
-    def __init__(self, layout: EnvoyLayout, log: Path) -> None:
+    def __init__(self, layout: EnvoyLayout, log: Path, *, is_lasting: bool = False) -> None:
+        """With `is_lasting`, the process outlives this one."""
+        self._pid_file = layout.folder / PID_FILE if is_lasting else None
+        self._adopted: Process | None = None
         self.admin = EnvoyAdmin(layout.admin_port)
         self._layout = layout
         self._log = log
@@ -47,6 +53,21 @@ class Envoy:
     def supervisor(self) -> Supervisor:
         """Return a supervisor for this Envoy, not yet started."""
         return Supervisor("envoy", self, changed=lambda: None)
+
+    def adopt(self) -> bool:
+        """Take over a running Envoy, if it responds and would be started the same way today."""
+        with suppress(OSError, ValueError, LookupError):
+            started = json.loads(self._layout.bootstrap.read_text())
+            is_same = started == json.loads(json.dumps(envoy_config.build_bootstrap(self._layout)))
+            if (
+                self._pid_file
+                and is_same
+                and any(self.admin.is_ready() for _ in range(ADOPT_TRIES))
+            ):
+                # Gates then know that its counters were not reset.
+                self._launch = json.loads(self._layout.clusters.read_text())["version_info"]
+                self._adopted = Process.adopt(self._pid_file, self._log)
+        return self._adopted is not None
 
     def publish_clusters(self, ports: Mapping[str, int]) -> None:
         """Publish the port of each revision.
@@ -107,12 +128,15 @@ class Envoy:
 
     def launch(self) -> Process:
         """See `Program.launch`."""
+        adopted, self._adopted = self._adopted, None
+        if adopted:
+            return adopted
         with self._lock:
             self._launch = uuid.uuid4().hex
             self._write_clusters()
         write_watched_json(self._layout.bootstrap, envoy_config.build_bootstrap(self._layout))
         self._begin = self._log.stat().st_size if self._log.exists() else 0
-        return Process(_command(self._layout.bootstrap), self._log)
+        return Process(_command(self._layout.bootstrap), self._log, self._pid_file)
 
     def health(self) -> Health:
         """See `Program.health`."""
@@ -125,7 +149,8 @@ class Envoy:
 
     def _write_clusters(self) -> None:
         """Write the clusters. The version identifies the launch, which reveals counter resets."""
-        content = envoy_config.build_clusters(self._ports, self._jwks_clusters)
+        others = [*self._jwks_clusters, *envoy_config.build_controller_clusters(self._layout)]
+        content = envoy_config.build_clusters(self._ports, others)
         write_watched_json(self._layout.clusters, {"version_info": self._launch, **content})
 
 

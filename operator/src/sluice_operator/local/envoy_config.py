@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
+from sluice_base.version import VERSION
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.outputs import Outputs
 from sluice_core.types import Routes
@@ -120,23 +121,27 @@ class EnvoyLayout:
 
 def build_bootstrap(layout: EnvoyLayout) -> Json:
     """Build the configuration that Envoy starts with."""
-    ports = {LABEL_CLUSTER: layout.label_port, VERDICT_CLUSTER: layout.verdict_port}
-    clusters = [
-        build_cluster(name, LOOPBACK, port, MAX_CONNECTIONS) for name, port in ports.items() if port
-    ]
     return {
-        "node": {"id": "sluice", "cluster": "sluice"},
+        "node": {"id": "sluice", "cluster": "sluice", "metadata": {"version": VERSION}},
         "admin": {
             "address": _address(layout.admin_port),
             "allow_paths": [{"safe_regex": {"regex": ADMIN_PATHS}}],
         },
         "dynamic_resources": {"cds_config": _watch_file(layout.clusters)},
-        "static_resources": {"listeners": [_listener(layout)], "clusters": clusters},
+        "static_resources": {"listeners": [_listener(layout)]},
         "watchdogs": dict.fromkeys(("main_thread_watchdog", "worker_watchdog"), _WATCHDOG),
         "stats_flush_interval": STATS_FLUSH,
         "stats_config": {"stats_tags": [*fallback.STATS_TAGS, *users.STATS_TAGS]},
         "overload_manager": {"resource_monitors": [_connection_limit()]},
     }
+
+
+def build_controller_clusters(layout: EnvoyLayout) -> list[Json]:
+    """Build the clusters for labels and verdicts, whose ports change with each controller."""
+    ports = {LABEL_CLUSTER: layout.label_port, VERDICT_CLUSTER: layout.verdict_port}
+    return [
+        build_cluster(name, LOOPBACK, port, MAX_CONNECTIONS) for name, port in ports.items() if port
+    ]
 
 
 def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Json:

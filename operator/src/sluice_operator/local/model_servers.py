@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 import httpx
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 from sluice_core.api.server import Server
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.local.cpu_usage import scale_timeout
@@ -30,9 +30,16 @@ from typing_extensions import override
 
 from sluice_operator.gateway.revision_routes import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
-from sluice_operator.local.runtime import ModelServerPorts, ModelServerSpec, Runtime
+from sluice_operator.local.runtime import (
+    ModelServerPorts,
+    ModelServerSpec,
+    Runtime,
+    read_model_folder,
+    read_ports,
+)
 from sluice_operator.local.smoke_test import build_smoke_requests
 from sluice_operator.local.supervisor import MISSES_HUNG, Health, ProgramState, Supervisor
+from sluice_operator.local.survivors import PID_FILE
 from sluice_operator.registry.uri import to_seldon_uri
 from sluice_operator.rollout.model_interface import ModelInterface
 
@@ -46,6 +53,8 @@ USER_TIMEOUT_SECONDS = 15.0
 MAX_REASON_LENGTH = 500
 PROBLEM_SECONDS = 0.2
 """The timeout for reading a relay's latest failure, during which the controller waits."""
+_OWNER_FILE, _OWNER = "revision.json", TypeAdapter(tuple[str, Revision])
+"""The deployment and the revision of a server, for a controller that adopts it."""
 
 
 def resolve_path(revision: Revision) -> Path:
@@ -84,6 +93,8 @@ class ModelServerConfig:
     resolve: Resolve
     pool: PortPool
     feature_store: str = ""
+    is_lasting: bool = False
+    """Whether the servers outlive this process."""
 
 
 class ModelServer:
@@ -100,6 +111,7 @@ class ModelServer:
         self._config = config
         self._ports = _acquire_ports(config.pool)
         self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._adopted: Process | None = None
         self._smoke_requests: tuple[dict[str, Any], ...] = ()
         self._passed_smoke_test = False
         self._has_views = False
@@ -119,8 +131,19 @@ class ModelServer:
         """Return a supervisor for this server, not yet started."""
         return Supervisor(self.revision.name, self, changed)
 
+    def adopt(self, process: Process) -> None:
+        """Make the first launch return a process that is serving this revision already."""
+        ports, model = read_ports(self._folder), read_model_folder(self._folder)
+        self._release_ports()
+        self._ports, self._adopted = ports, process
+        if model and not self.revision.server:
+            self._read_package(model)
+
     def launch(self) -> Process:
         """See `Program.launch`."""
+        adopted, self._adopted = self._adopted, None
+        if adopted:
+            return adopted
         self._passed_smoke_test = False
         self._replace_taken_ports()
         spec = ModelServerSpec(
@@ -134,7 +157,13 @@ class ModelServer:
             feature_store=self._config.feature_store,
         )
         command = self._config.runtime.prepare(self._folder, spec)
-        return Process(command, self._config.folder / "logs" / f"{self.revision.name}.log")
+        log = self._config.folder / "logs" / f"{self.revision.name}.log"
+        if not self._config.is_lasting:
+            return Process(command, log)
+        (self._folder / _OWNER_FILE).write_bytes(
+            _OWNER.dump_json((self.deployment, self.revision), by_alias=True, exclude_none=True)
+        )
+        return Process(command, log, self._folder / PID_FILE)
 
     def health(self) -> Health:
         """See `Program.health`."""
@@ -157,9 +186,14 @@ class ModelServer:
     def close(self) -> None:
         """Release the ports and the directory of a server that has stopped."""
         self._client.close()
+        if self._adopted:
+            self._adopted.close()
+        self._release_ports()
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+    def _release_ports(self) -> None:
         for port in (self._ports.http, self._ports.metrics):
             self._config.pool.release(port)
-        shutil.rmtree(self._folder, ignore_errors=True)
 
     @property
     def _folder(self) -> Path:
@@ -394,10 +428,39 @@ class ModelServers:
             if name in self._servers:
                 self._servers[name].unrouted_at = None
                 continue
-            server = (Relay if revision.server else ModelServer)(self._config, deployment, revision)
-            supervisor = server.supervisor(self._changed)
-            self._servers[name] = RunningServer(server=server, supervisor=supervisor)
-            supervisor.start()
+            self._supervise(self._build(deployment, revision))
+
+    def adopt(self) -> None:
+        """Supervise the servers that an earlier controller has left, and remove the rest."""
+        for folder in self._config.folder.glob("servers/*"):
+            log = self._config.folder / "logs" / f"{folder.name}.log"
+            process = Process.adopt(folder / PID_FILE, log)
+            if process and (server := self._read_adopted(folder, process)):
+                self._supervise(server)
+            else:
+                shutil.rmtree(folder, ignore_errors=True)
+
+    def _read_adopted(self, folder: Path, process: Process) -> ModelServer | None:
+        try:
+            server = self._build(*_OWNER.validate_json((folder / _OWNER_FILE).read_bytes()))
+            server.adopt(process)
+        except (OSError, ValueError, LookupError):
+            process.close()
+            return None
+        return server
+
+    def _build(self, deployment: str, revision: Revision) -> ModelServer:
+        return (Relay if revision.server else ModelServer)(self._config, deployment, revision)
+
+    def _supervise(self, server: ModelServer) -> None:
+        supervisor = server.supervisor(self._changed)
+        self._servers[server.revision.name] = RunningServer(server=server, supervisor=supervisor)
+        supervisor.start()
+
+    def is_starting(self, name: str) -> bool:
+        """Return whether a server is running, and has not responded to a health check yet."""
+        state = self._servers[name].supervisor.state if name in self._servers else None
+        return bool(state and not (state.answered or state.failed or state.waiting or state.ends))
 
     def unwanted(self, wanted: Mapping[str, object]) -> dict[str, RunningServer]:
         """Return the servers that are no longer desired and are not stopping yet."""

@@ -109,6 +109,12 @@ def read_model_folder(folder: Path) -> Path | None:
     return Path(uri) if (uri := settings["parameters"].get("uri")) else None
 
 
+def read_ports(folder: Path) -> ModelServerPorts:
+    """Return the ports in a server's directory."""
+    settings = json.loads((folder / "settings.json").read_text())
+    return ModelServerPorts(http=settings["http_port"], metrics=settings["metrics_port"])
+
+
 def _find_digest(spec: ModelServerSpec) -> str:
     """Return the revision's digest, or else the one in its package's manifest.
 

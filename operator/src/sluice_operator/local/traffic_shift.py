@@ -82,13 +82,36 @@ class TrafficShifter:
         self._written_settings: dict[str, GatewaySettings] = {}
         self._written_policies: dict[str, AccessPolicy] | None = {}
         """The policies last written, or None after a write that failed part-way."""
-        self._ports: dict[str, int] = {}
+        self._ports: dict[str, int] | None = {}
         self._instances: dict[str, str] = {}
         """See `UserSplit.instance`."""
         self._instance_numbers = itertools.count()
-        self._envoy_lags = False
+        self._envoy_lags = self._is_held = False
         self._tried: dict[str, datetime] = {}
         """The time of the latest attempt, by revision name."""
+
+    def take_over(self) -> None:
+        """Adopt the running servers, and keep Envoy's routes until `resume`.
+
+        Until every deployment has been routed again, a write would remove the others.
+
+        Raises:
+            ServingEngineError: Envoy does not respond.
+        """
+        self._model_servers.adopt()
+        self._written, self._written_policies = self._envoy.admin.routes(), None
+        self._ports, self._is_held = None, True
+
+    def resume(self) -> None:
+        """Apply the desired traffic again."""
+        self._is_held = False
+
+    @property
+    def is_taking_over(self) -> bool:
+        """Whether the state of a server that has traffic is still unknown."""
+        servers = self._model_servers
+        routed = (one for one in servers.ports() if is_routed(one, self._written.values()))
+        return any(map(servers.is_starting, routed))
 
     def configure(self, name: str, settings: GatewaySettings) -> bool:
         """Store the settings for future route writes, and return whether they changed."""
@@ -108,7 +131,7 @@ class TrafficShifter:
             self._desired.pop(name, None)
         before = self._written
         self.converge()
-        if self._written is before:
+        if self._written is before and not self._is_held:
             self._repair()
 
     def _restart_failed(self, routing: DesiredTraffic) -> None:
@@ -127,6 +150,8 @@ class TrafficShifter:
         Raises:
             ServingEngineError: Envoy could not be configured, or a server could not start.
         """
+        if self._is_held:
+            return
         self._model_servers.remove_stopped()
         wanted = desired_revisions(self._desired)
         self._model_servers.start_missing(wanted)

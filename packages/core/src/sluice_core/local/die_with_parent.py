@@ -4,6 +4,7 @@
 | --- | --- | --- |
 | `signal` | the parent's process ID | the Linux kernel |
 | `pipe` | a pipe whose other end only the parent holds | a watchdog in its process group |
+| `record` | a locked file, to which the process ID is written | nothing; a later parent adopts it |
 
 This is a separate program instead of a hook between fork and exec, because the parent has threads.
 A hook would run with whatever locks they held at the fork.
@@ -42,6 +43,11 @@ def start_watchdog(pipe: int) -> None:
     os.close(pipe)
 
 
+def write_record(record: int) -> None:
+    """Write the process ID. The file stays open, and thus locked, until the program exits."""
+    os.pwrite(record, b"%d" % os.getpid(), 0)
+
+
 def raise_file_limit() -> None:
     """Raise the limit on open files to `OPEN_FILES`, as far as the hard limit allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -53,7 +59,8 @@ def raise_file_limit() -> None:
 
 def main(method: str, number: str, *command: str) -> None:
     """Tie this process to its parent, and execute the command."""
-    {"signal": request_death_signal, "pipe": start_watchdog}[method](int(number))
+    methods = {"signal": request_death_signal, "pipe": start_watchdog, "record": write_record}
+    methods[method](int(number))
     raise_file_limit()
     try:
         os.execv(command[0], command)  # noqa: S606 - executing the command is the purpose

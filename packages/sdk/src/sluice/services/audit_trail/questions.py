@@ -67,7 +67,8 @@ def list_inventory(source: AuditSource) -> ServingHistory:
             if key in trail.live and (key in behind or not found):
                 found = [_describe_live(history, trail.live[key], now)]
             rows += found
-    if rows and not (source.url or choose_installation(source.target).is_running()):
+    place = choose_installation(source.target)
+    if rows and not (source.url or place.is_running() or place.is_unattended()):
         warn(Text("Sluice is not running, so these models do not serve requests until {sluice up}"))
     return ServingHistory(since=now, until=now, deployments=tuple(rows), gaps=tuple(gaps))
 

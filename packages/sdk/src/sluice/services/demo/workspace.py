@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
+from sluice_core.local.pid_file import read_pid_file
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import exclusive_lock, lock_owner_pid
 from sluice_operator.local.free_ports import require_free_port
+from sluice_operator.local.survivors import PID_FILE
 
 from sluice.services.demo.scenario import DemoScenario
 
@@ -60,7 +62,7 @@ def _already_running(out: Path, pid: str) -> ExternalError:
 
 def _check_not_running(home: Home) -> None:
     """Check that an earlier demo's installation is not running, because it will be deleted."""
-    pid = lock_owner_pid(home)
+    pid = lock_owner_pid(home) or read_pid_file(home.root / "envoy" / PID_FILE)
     if pid is not None:
         raise ExternalError(
             f"{home.root}: Sluice is running there (pid {pid}), and the demo would erase it",

@@ -19,6 +19,7 @@ from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
+from sluice_operator.local.survivors import is_gateway_running
 from sluice_pipelines.cache import StepCache
 from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 
@@ -219,7 +220,7 @@ class _Collector:
     def _list_closed_logs(self) -> Iterator[Path]:
         """Yield the logs that no process writes to, and that no object refers to."""
         logs = self.home.root / "logs"
-        if lock_owner_pid(self.home) is None:
+        if lock_owner_pid(self.home) is None and not is_gateway_running(self.home.root):
             runs = {name for _, name in self.home.objects.keys(TRAINING_RUN)}
             yield from (one for one in logs.glob("retraining/*") if one.name not in runs)
             yield from logs.glob("*.log")

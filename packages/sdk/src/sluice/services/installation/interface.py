@@ -82,6 +82,10 @@ class Installation(ABC):
         """Return whether a controller can be running. This is always true of a cluster."""
 
     @abstractmethod
+    def is_unattended(self) -> bool:
+        """Return whether requests are served although `is_running` is false."""
+
+    @abstractmethod
     def has_ledger(self) -> bool:
         """Return whether the ledger can exist already. This is always true of a cluster."""
 

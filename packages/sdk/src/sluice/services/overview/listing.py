@@ -74,11 +74,14 @@ class Overview:
     """What could not be read. If there are any, the rows and findings are incomplete."""
     is_running: bool = True
     """False if a local installation is stopped."""
+    is_unattended: bool = False
+    """Whether it still serves requests, because its controller has crashed."""
 
 
 def read_overview(access: Access, namespace: str = "") -> Overview:
     """Read one namespace, or all that the user can see."""
-    overview = Overview(is_running=choose_installation(access.target).is_running())
+    place = choose_installation(access.target)
+    overview = Overview(is_running=place.is_running(), is_unattended=place.is_unattended())
     list_objects = partial(access.list_readable, namespace=namespace, problems=overview.problems)
 
     for body in list_objects(MODEL_DEPLOYMENT):
@@ -98,7 +101,7 @@ def read_overview(access: Access, namespace: str = "") -> Overview:
 
 def _add_deployment(overview: Overview, body: Object) -> None:
     try:
-        row = _build_row(body, is_running=overview.is_running)
+        row = _build_row(body, is_running=overview.is_running, is_unattended=overview.is_unattended)
         findings = list(Inspection(body).list_findings(is_running=overview.is_running))
     except _MALFORMED as error:
         overview.problems.append(
@@ -122,7 +125,7 @@ def _add_incident(overview: Overview, body: Object) -> None:
         overview.findings.append(describe_incident(incident, namespace_of(body)))
 
 
-def _build_row(body: Object, *, is_running: bool) -> Row:
+def _build_row(body: Object, *, is_running: bool, is_unattended: bool) -> Row:
     status, stated = body.get("status") or {}, body["spec"].get("governance") or {}
     governance, traffic = status.get("governance") or {}, status.get("traffic") or {}
     phase = status["phase"] if status and is_up_to_date(body) else Phase.PENDING.value
@@ -133,16 +136,17 @@ def _build_row(body: Object, *, is_running: bool) -> Row:
     ):
         candidate = name_desired(body)
     conditions = {one["type"]: one["status"] for one in status.get("conditions", ())}
+    is_routed = is_running or is_unattended
     is_judged = is_running and phase != Phase.PENDING
     return Row(
         namespace=namespace_of(body),
         name=name_of(body),
         phase=phase if is_running else STOPPED,
         stable=name_revision(status.get("stable")),
-        is_serving=is_running and conditions.get("Ready") == "True",
+        is_serving=is_routed and conditions.get("Ready") == "True",
         candidate=candidate,
-        share=traffic.get("observedWeight") if is_running and status.get("candidate") else 0,
-        mirror=traffic.get("mirrorPercent", 0) if is_running else 0,
+        share=traffic.get("observedWeight") if is_routed and status.get("candidate") else 0,
+        mirror=traffic.get("mirrorPercent", 0) if is_routed else 0,
         verdict=_find_worst_verdict(status) if is_judged and not waiting else "",
         is_log_only=is_log_only(body),
         owner=str(stated.get("owner", "")),

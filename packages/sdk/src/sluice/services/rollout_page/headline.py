@@ -21,7 +21,7 @@ from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.holds import Wait
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
-from sluice.services.rollouts.status import PENDING_MESSAGE, is_rejected
+from sluice.services.rollouts.status import PENDING_MESSAGE, UNATTENDED_TEXT, is_rejected
 from sluice.services.rollouts.view import (
     RolloutView,
     describe_held_change,
@@ -85,7 +85,9 @@ def _explain_cause(
     return hide_passwords(cause), ""
 
 
-def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headline:
+def describe_stopped(
+    view: RolloutView, record: AttemptRecord, tiles: Sequence[GateTile]
+) -> Headline:
     """Describe a deployment while Sluice is stopped."""
     details = ["The rest of this page shows the last saved status."]
     if record.ending.get("outcome") in FAILURES:
@@ -93,6 +95,8 @@ def describe_stopped(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headli
         details.insert(0, " ".join((ending.title, *ending.details[:1])))
     if record.is_log_only:
         return Headline("bad", STOPPED_TEXT, details)
+    if view.get("unattended"):
+        return Headline("bad", f"{UNATTENDED_TEXT}.", details)
     return Headline("bad", "Sluice is not running, so no requests are served.", details)
 
 

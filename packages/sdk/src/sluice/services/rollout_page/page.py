@@ -166,7 +166,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     if is_current:
         page = _build_current(body, status, record, is_stopped=view["phase"] == STOPPED)
         headline = (
-            describe_stopped(record, page.tiles)
+            describe_stopped(view, record, page.tiles)
             if view["phase"] == STOPPED
             else describe_status(view, status, snapshot.wait, record, page.tiles)
         )

@@ -27,6 +27,10 @@ from sluice.services.rollouts.view import (
 )
 
 PENDING_MESSAGE = "The controller has not processed the latest change yet"
+UNATTENDED_TEXT = (
+    "Sluice's controller is not running. The gateway keeps serving with the last traffic split, but"
+    " nothing is judged or rolled back"
+)
 STOPPED = "Stopped"
 """The phase shown for every deployment while the local installation is not running."""
 
@@ -213,10 +217,10 @@ def mark_if_stopped(view: RolloutView, target: Target) -> RolloutView:
     """Return the view, marked as stopped if the local installation is not running."""
     if choose_installation(target).is_running():
         return view
-    message = (
-        "Sluice is not running, so no requests are served; run `sluice up` (last status:"
-        f" {view['message']})"
-    )
+    text = "Sluice is not running, so no requests are served"
+    if choose_installation(target).is_unattended() and not view.get("logOnly"):
+        text, view = UNATTENDED_TEXT, view | {"unattended": True}
+    message = f"{text}; run `sluice up` (last status: {view['message']})"
     if "stream" in view:
         stopped = {"reason": "NotRunning", "message": "Sluice is not running", "workers": []}
         view = view | {"stream": {"lagging": True, "replicas": 0, **stopped}}

@@ -25,6 +25,7 @@ from sluice.services.rollouts.preview import describe_preview, describe_sign_off
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     STOPPED,
+    UNATTENDED_TEXT,
     Snapshot,
     is_rejected,
     is_up_to_date,
@@ -143,7 +144,9 @@ def _name(revision: Object | None) -> str:
 
 def _list_alerts(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[str]:
     view, stable = snapshot.view, _name(snapshot.body["status"].get("stable"))
-    if view["phase"] == STOPPED:
+    if view.get("unattended"):
+        yield f"{UNATTENDED_TEXT}."
+    elif view["phase"] == STOPPED:
         yield (
             STOPPED_TEXT
             if view.get("logOnly")

@@ -27,6 +27,7 @@ from sluice.services.rollouts.progress_log import ProgressLog, list_progress
 from sluice.services.rollouts.routes import format_route
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
+    UNATTENDED_TEXT,
     Snapshot,
     is_over,
     is_rejected,
@@ -254,8 +255,10 @@ def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
     if body is None or "deletionTimestamp" in body["metadata"]:
         raise RolloutError(f"{name}: the deployment was deleted", code="DeploymentDeleted")
     if not choose_installation(target).is_running():
+        is_unattended = choose_installation(target).is_unattended()
+        text = "Sluice is not running, so no requests are served"
         raise UnavailableError(
-            f"{name}: Sluice is not running, so no requests are served",
+            f"{name}: {UNATTENDED_TEXT if is_unattended else text}",
             hint="call `client.up()` to resume. If it stopped unexpectedly, see"
             f" {target.home / 'logs' / 'controller.log'}",
             code="NotRunning",

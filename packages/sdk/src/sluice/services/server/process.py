@@ -85,9 +85,17 @@ SERVICE: Final = "sluice"
 
 
 def serve(
-    folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
+    folder: Path,
+    port: int,
+    workspace: Path,
+    metrics_port: int | None = None,
+    host: str = LOOPBACK,
+    *,
+    is_lasting: bool = True,
 ) -> None:
     """Serve until SIGTERM or SIGINT, then stop every child process before returning.
+
+    With `is_lasting`, Envoy and the model servers outlive any other end of this process.
 
     Raises:
         AlreadyRunningError: The state directory is in use.
@@ -111,7 +119,12 @@ def serve(
         # A URL from the environment may have a password, so it is inherited instead of written.
         store = "" if os.environ.get(STORE_VARIABLE) else find_store_url({}, home.root)
         place = LocalEngineConfig(
-            folder=home.root, port=port, ledger=home.ledger_url, feature_store=store, host=host
+            folder=home.root,
+            port=port,
+            ledger=home.ledger_url,
+            feature_store=store,
+            host=host,
+            is_lasting=is_lasting,
         )
         runtime, resolve = ServingRuntime(python=find_serving_python()), build_resolver(uri)
         if store:  # another store may be shared, so only `sluice features fill` writes to it
@@ -146,6 +159,7 @@ def serve(
             for collector in controller.collectors:
                 metrics.register(collector)
             controller.reconcile_due()  # refresh any status left by an earlier process
+            engine.resume()
             endpoint = {"port": port, "pid": os.getpid(), "workspace": str(workspace.resolve())}
             named = {} if host == LOOPBACK else {"host": host}
             write_text_atomically(home.endpoint, json.dumps(endpoint | named))
@@ -249,10 +263,18 @@ def main() -> None:
     parser.add_argument("--workspace", type=Path, required=True)
     parser.add_argument("--metrics-port", type=int)
     parser.add_argument("--host", default=LOOPBACK)
+    parser.add_argument("--temporary", action="store_true", help="servers exit with this process")
     given = parser.parse_args()
     atexit.register(gc.freeze)  # saves a second of garbage collection at exit
     try:
-        serve(given.home, given.port, given.workspace, given.metrics_port, given.host)
+        serve(
+            given.home,
+            given.port,
+            given.workspace,
+            given.metrics_port,
+            given.host,
+            is_lasting=not given.temporary,
+        )
     except KNOWN_ERRORS as error:
         if code := getattr(error, "code", ""):
             sys.stderr.write(f"{CODE_MARK}{code}\n")

@@ -100,6 +100,8 @@ def revoke_tokens(
     for record in revoked:
         _record_change(target, name, record, "revoked")
     _warn(warning)
+    if choose_installation(target).is_unattended():
+        warn(Text("the controller is not running, so the token stays valid until {sluice up}"))
     return revoked
 
 

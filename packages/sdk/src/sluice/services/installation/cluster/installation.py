@@ -65,6 +65,10 @@ class ClusterInstallation(Installation):
         return True
 
     @override
+    def is_unattended(self) -> bool:
+        return False
+
+    @override
     def has_ledger(self) -> bool:
         return True
 

@@ -27,7 +27,7 @@ from sluice.services.installation.governance_objects import (
     warn_about_policies,
 )
 from sluice.services.installation.home import open_home
-from sluice.services.installation.local.control import is_exposed
+from sluice.services.installation.local.control import is_exposed, is_unattended
 from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
 from sluice.services.messages.notices import warn, warn_about_cluster
 
@@ -186,7 +186,8 @@ def delete_object(name: str, folder: Path) -> str:
         return delete_governance_object(home.objects, NAMESPACE, kind, plain)
     if kind is None:
         home.delete(plain)
-        if lock_owner_pid(home) is None:  # no servers are running that must be stopped first
+        # Running servers must be stopped first.
+        if lock_owner_pid(home) is None and not is_unattended(folder):
             home.remove_deployment(plain)
             return f"{DEPLOYMENT}/{plain} deleted"
         return f"{DEPLOYMENT}/{plain} is being deleted"

@@ -20,8 +20,9 @@ from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
+from sluice_operator.laptop.lock import already_running_error, hold_lock, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
+from sluice_operator.local.survivors import is_gateway_running, list_survivors, stop_survivors
 
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
@@ -178,7 +179,7 @@ def check_workspace(folder: Path, workspace: Path) -> None:
 
 def is_exposed(home: Home) -> bool:
     """Return whether the installation is running and listens on a non-loopback address."""
-    if lock_owner_pid(home) is None:
+    if lock_owner_pid(home) is None and not is_gateway_running(home.root):
         return False
     return not ip_address(home.read_endpoint().get("host", LOOPBACK)).is_loopback
 
@@ -187,11 +188,18 @@ def stop(folder: Path) -> bool:
     """Stop the installation, and return whether it was running."""
     home = Home(root=folder)
     pid = lock_owner_pid(home)
-    if pid is None:
-        home.endpoint.unlink(missing_ok=True)  # the address before a crash
-        return False
-    _stop_process(pid, home)
-    return True
+    if pid is not None:
+        _stop_process(pid, home)
+    if has_survivors := bool(list_survivors(folder)):  # the controller has crashed, maybe just now
+        with hold_lock(home):
+            stop_survivors(folder)
+    home.endpoint.unlink(missing_ok=True)  # the address before a crash
+    return pid is not None or has_survivors
+
+
+def is_unattended(folder: Path) -> bool:
+    """Return whether requests are served although the controller is not running."""
+    return is_gateway_running(folder) and not is_running(folder)
 
 
 def is_running(folder: Path) -> bool:
@@ -221,7 +229,7 @@ def child_server(home: Home, port: int, workspace: Path) -> Iterator[None]:
     """
     log = _prepare_log(home)
     begin = log.stat().st_size if log.exists() else 0
-    child = Process(_server_command(home, port, workspace), log)
+    child = Process([*_server_command(home, port, workspace), "--temporary"], log)
     try:
         wait_until_listening(home, child.pid, child.ended, ServerLog(log, begin))
         yield

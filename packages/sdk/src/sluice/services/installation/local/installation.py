@@ -63,6 +63,10 @@ class LocalInstallation(Installation):
         return control.is_running(self._target.home)
 
     @override
+    def is_unattended(self) -> bool:
+        return control.is_unattended(self._target.home)
+
+    @override
     def has_ledger(self) -> bool:
         return (self._target.home / "ledger.db").exists()
 

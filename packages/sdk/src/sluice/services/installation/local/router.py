@@ -9,6 +9,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
 from sluice_operator.local.runtime import read_model_folder
+from sluice_operator.local.survivors import is_gateway_running
 from sluice_package.example_requests import build_example_inputs
 from sluice_package.package import ModelPackage
 
@@ -27,7 +28,7 @@ def find_router(folder: Path) -> str:
     """
     home = Home(root=folder)
     endpoint = home.read_endpoint()
-    if "port" not in endpoint or lock_owner_pid(home) is None:
+    if "port" not in endpoint or not (lock_owner_pid(home) or is_gateway_running(folder)):
         raise ExternalError(
             f"{folder}: Sluice is not running",
             hint=Text("{}", _START),
