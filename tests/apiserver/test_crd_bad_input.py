@@ -86,7 +86,7 @@ CANARY = deployment(
         FAST,
         PAIRS | {"margin": "0.02", "tolerance": "0.01", "by": ["region"]},
         RIGHT | {"labels": LABELS | {"minCoverage": "0.5"}},
-        SALES | {"kpi": FIGURE | {"lowest": "0", "highest": "100"}},
+        SALES | {"kpi": FIGURE | {"lowest": "0", "highest": "100"}, "perUser": "Sum"},
         OWN | {"role": "Observe", "counters": COUNTERS | {"label": "model"}},
         SHIFT | {"role": "Observe", "answer": "Confidence"},
         MISSED_PAIRS
@@ -206,6 +206,7 @@ RELAYED = server(
         "baseline": {"version": "0", "url": "http://old.invalid", "serverPath": "/v1/predict"},
         "request": {
             "path": "/predict",
+            "method": "POST",
             "serverPath": "/v2/predict",
             "otherPaths": ["/feedback"],
             "credentials": "Caller",

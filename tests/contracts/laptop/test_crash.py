@@ -120,6 +120,7 @@ def test_no_request_is_lost_while_the_controller_is_killed_and_restarted(laptop)
 
     old = laptop.kill("envoy")  # an adopted process is supervised like any other
     eventually(lambda: laptop.processes().get("envoy") not in {None, old})
+    laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == half)
 
 
 def test_down_after_a_crash_leaves_no_process_and_the_rollout_resumes(laptop):

@@ -84,3 +84,13 @@ def test_feedback_from_before_the_rollout_or_on_another_version_is_left_out(ledg
     world.clock.turn(HOUR)
     found = (read(ledger, "Sum", one, since, since) for one in (STABLE, CANDIDATE))
     assert [(one.count, one.total) for one in found] == [(1, 2), (0, 0)]
+
+
+def test_feedback_for_another_deployment_is_left_out(ledger, world):
+    serve(ledger, world, "a1")
+    scopes = {"churn": 1, "fraud": 2, "*": 4}
+    ledger.append_events(
+        [replace(happened(one, "a1", value), deployment=one) for one, value in scopes.items()]
+    )
+    world.clock.turn(HOUR)
+    assert read(ledger, "Sum").total == 5

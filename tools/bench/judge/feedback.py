@@ -187,10 +187,13 @@ def check(row: dict[str, Any]) -> Claim:
 def main() -> int:
     """Simulate, print and save the results."""
     parser = ArgumentParser(description=__doc__)
-    parser.add_argument("file", type=Path)
-    parser.add_argument("--runs", type=int, default=200)
+    parser.add_argument("file", nargs="?", type=Path)
+    parser.add_argument("--runs", type=int, default=100)
     parser.add_argument("--seed", type=int, default=1)
     typed = parser.parse_args()
+    if typed.file is None:
+        print("Nothing measured: pass ratings.dat of MovieTweetings 100K.")
+        return 0
     given = Options(runs=typed.runs, seed=typed.seed)
     report, table = (
         Report(name="judge-feedback", options=given),

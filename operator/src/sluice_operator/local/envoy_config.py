@@ -18,7 +18,7 @@ from sluice_core.api.outputs import Outputs
 from sluice_core.types import Routes
 
 from sluice_operator.gateway import access, fallback, preview, users
-from sluice_operator.gateway.envoy_api import CLIENT_OPTIONS, Json
+from sluice_operator.gateway.envoy_api import CLIENT_OPTIONS, Json, build_typed
 from sluice_operator.gateway.paths import KSERVE_PATH
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import PreviewSettings
@@ -140,7 +140,12 @@ def build_controller_clusters(layout: EnvoyLayout) -> list[Json]:
     """Build the clusters for labels and verdicts, whose ports change with each controller."""
     ports = {LABEL_CLUSTER: layout.label_port, VERDICT_CLUSTER: layout.verdict_port}
     return [
-        build_cluster(name, LOOPBACK, port, MAX_CONNECTIONS) for name, port in ports.items() if port
+        build_typed(
+            "envoy.config.cluster.v3.Cluster",
+            **build_cluster(name, LOOPBACK, port, MAX_CONNECTIONS),
+        )
+        for name, port in ports.items()
+        if port
     ]
 
 

@@ -49,9 +49,10 @@ def describe_missing_requests(spec: Spec, status: Status, now: datetime) -> str:
     if not (names := find_gates_without_requests(spec, status, now)):
         return ""
     if spec.model.is_relayed:
-        path = (spec.model.request or ServerRequest()).path
+        request = spec.model.request or ServerRequest()
+        method, path = request.method or "POST", request.path
         base = BASE_PATH.format(deployment=status.deployment)
-        return f"No request has been counted. Callers must POST to {base}{path} on the gateway"
+        return f"No request has been counted. Callers must {method} to {base}{path} on the gateway"
     return (
         f"No online request has been counted, and batches cannot satisfy {', '.join(names)}. If"
         " this model only scores batches, apply the policy from `sluice rollout init"

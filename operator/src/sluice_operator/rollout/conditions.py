@@ -148,6 +148,8 @@ def _compatible(spec: Spec, comparison: ModelComparison, new_inputs: tuple[str, 
             if spec.is_external
             else "comparing inputs needs a sample for both revisions"
         )
+        if spec.model.is_judged_on_feedback:
+            message = "the formats of requests and responses are not compared"
     else:
         status, reason, message = True, "Compatible", "inputs, classes and outputs are compatible"
     return Condition(type=COMPATIBLE, status=status, reason=reason, message=message)

@@ -26,6 +26,7 @@ from sluice_ledger.pair_pages import read_page
 from sluice_ledger.pairing import Pairing, read_pairing
 from sluice_ledger.prediction_log import RequestPart, RequestParts
 from sluice_ledger.records import (
+    SHARED,
     ArmOutcomes,
     BinnedScores,
     CohortErrors,
@@ -47,6 +48,7 @@ from sluice_ledger.rollout_reviews import (
     read_queue,
     read_reviewed_pairs,
 )
+from sluice_ledger.scopes import strip_namespace
 from sluice_ledger.score import MAX_EDGES, compute_deciles
 from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
 from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
@@ -483,6 +485,7 @@ class FeedbackQuery(OfCohort[FeedbackOutcomes], name="feedback"):
     @override
     def evaluate(self, snapshot: Snapshot) -> FeedbackOutcomes:
         values, cursor = self._build_values(snapshot), self._find_cursor(snapshot)
+        values |= {"unqualified": strip_namespace(self.deployment), "shared": SHARED}
         rows = snapshot.read_user_events(values) if snapshot.select(sums.ANY_MATURE, values) else ()
         return sum_feedback(rows, self.per_user, self.lowest, self.highest, cursor)
 

@@ -14,6 +14,8 @@ _DRAFT: Final = "draft the next version with --sample, --target and --predicted"
 NO_SAMPLE: Final = (
     "Inputs are not checked without model.sample; draft the next version with --sample"
 )
+NO_PREDICTIONS: Final = "Only traffic and monitor.kpis are checked, because the goal is feedback"
+_NEEDS_NO_PREDICTIONS: Final = frozenset({Signal.SILENCE, Signal.STALE, Signal.KPI_DECLINE})
 _MESSAGES: Final = {
     "NoReference": "The relay has not reported to the ledger yet",
     "NoHoldout": f"The error is measured, but has no baseline; to add one, {_DRAFT}",
@@ -25,6 +27,14 @@ def advise_on_server(found: Assessment, server: Server | None) -> Assessment:
     """Return the assessment of a revision, without the findings that need a package."""
     if server is None:
         return found
+    if server.is_judged_on_feedback:
+        findings = tuple(
+            one
+            if one.signal in _NEEDS_NO_PREDICTIONS
+            else Finding(signal=one.signal, alarm=None, reason="NoProfile", message=NO_PREDICTIONS)
+            for one in found.findings
+        )
+        return replace(found, findings=findings, performance=None)
     note = {"message": "No estimate: it needs the hold-out predictions of a model package."}
     return replace(
         found,

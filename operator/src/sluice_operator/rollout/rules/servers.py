@@ -83,9 +83,8 @@ def _find_obstacle(spec: Spec, stable: Revision, candidate: Revision) -> str:
             "only one of them is a server of your own, so their clients use different URLs and"
             " formats; deploy it under a new name"
         )
-    used, given = ((one.request or ServerRequest()).path for one in (old, new))
-    if used != given:
-        return f"clients use {used}; keep that as request.path, and set request.serverPath: {given}"
+    if change := _describe_route_change(*(one.request or ServerRequest() for one in (old, new))):
+        return change
     if new.url and new.version != old.version and locate(new) == locate(old):
         return f"both are served by {new.url}; run the new version at a second URL"
     is_accepted = spec.compatibility and spec.compatibility.accepts("output/prediction")
@@ -97,3 +96,10 @@ def _find_obstacle(spec: Spec, stable: Revision, candidate: Revision) -> str:
             " add 'output/prediction' to spec.compatibility.accept. Then retry the rollout"
         )
     return ""
+
+
+def _describe_route_change(old: ServerRequest, new: ServerRequest) -> str:
+    if (method := old.method or "POST") != (new.method or "POST"):
+        return f"clients use {method}; keep that as request.method"
+    remedy = f"keep that as request.path, and set request.serverPath: {new.path}"
+    return "" if old.path == new.path else f"clients use {old.path}; {remedy}"

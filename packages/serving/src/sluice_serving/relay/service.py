@@ -154,7 +154,9 @@ class RelayService:
                 subject=identity.subject,
                 row_subjects=self._subjects.find(identity, _NO_ROWS, 1),
             )
-            self._recorders[0].record(answered)
+            recorder, traffic = self._recorders
+            recorder.record(answered)
+            traffic.record(answered, {})
 
     def find_error(self, reply: Reply) -> UpstreamError | None:
         """Return the error in a small successful response, which need not be JSON."""

@@ -13,7 +13,7 @@ from sluice_core.errors import DamagedError, SpecError
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
-from sluice_monitor.servers import NO_SAMPLE
+from sluice_monitor.servers import NO_PREDICTIONS, NO_SAMPLE
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.installation.access import Right
@@ -205,7 +205,7 @@ def _explain_age(target: Target, deployment: Object, status: MonitorStatus, now:
 def _suggest(target: Target, name: str, status: MonitorStatus) -> str:
     if status.incident:
         return target.format_command("incidents", "get", status.incident)
-    if status.state == UNKNOWN and status.message != NO_SAMPLE:
+    if status.state == UNKNOWN and status.message not in {NO_SAMPLE, NO_PREDICTIONS}:
         return choose_installation(target).format_monitor_check()
     return target.format_command("monitor", name, "--report", "report.html")
 
