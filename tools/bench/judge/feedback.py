@@ -38,6 +38,11 @@ Change = Callable[[pd.DataFrame, np.random.Generator], Any]
 """Returns the feedback of each request, which is NaN if it gets none."""
 
 
+def select(table: pd.DataFrame, where: str) -> Any:
+    """Return which requests meet a condition. An empty one selects all."""
+    return table.eval(where) if where else True
+
+
 def rate(loss: float = 0, rated: float = RATED, where: str = "", hidden: int = -1) -> Change:
     """Lower the users' mean rating by a share, in the requests that `where` selects.
 
@@ -48,7 +53,7 @@ def rate(loss: float = 0, rated: float = RATED, where: str = "", hidden: int = -
         is_rated = table["luck"] < rated
         stars, draw = table["stars"].where(is_rated), rng.random(len(table))
         wanted = stars.groupby(table["user"]).mean().mean() * (1 - loss)
-        chosen, low, high = table.eval(where) if where else True, -float(TOP), float(TOP)
+        chosen, low, high = select(table, where), -float(TOP), float(TOP)
         for _ in range(30):
             step = (low + high) / 2
             moved = (stars - chosen * np.floor(step + draw)).clip(0, TOP)
@@ -64,7 +69,7 @@ def click(loss: float = 0, where: str = "") -> Change:
 
     def change(table: pd.DataFrame, rng: np.random.Generator) -> Any:
         clicks = (table["stars"] >= CLICK) & (table["luck"] < RATED)
-        places = np.flatnonzero((clicks == (loss > 0)) & (table.eval(where) if where else True))
+        places = np.flatnonzero((clicks == (loss > 0)) & select(table, where))
         flipped = rng.choice(places, round(abs(loss) * clicks.sum()), replace=False)
         return pd.Series(1.0, table.index).where(clicks ^ table.index.isin(flipped))
 
