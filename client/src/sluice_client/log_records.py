@@ -3,13 +3,17 @@
 import json
 from collections.abc import Iterator
 from enum import Enum
+from itertools import chain
 from typing import Any, Final
 
 from sluice_client.endpoints import format_id
 
 RECORD_ROWS: Final = 200
 """Longer requests are split. With the scores of 1,000 classes, a record still fits in a request."""
-_PLAIN: Final = frozenset({str, int, float, bool, list, type(None)})
+OMITTED: Final[Any] = ...
+"""The default prediction, which the ledger derives from the score. None would be a failure."""
+_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_PLAIN: Final = _SCALARS | {list}
 
 
 def _to_plain(value: Any) -> Any:
@@ -38,48 +42,79 @@ def count_rows(prediction: Any) -> int:
 
 
 def encode_records(
-    request_id: Any, prediction: Any, score: Any, user: Any, mirrored: bool
+    request_id: Any, prediction: Any, score: Any, user: Any, mirrored: bool, context: Any
 ) -> Iterator[tuple[int, str]]:
     """Yield the number of rows and the JSON object of each record.
 
     Raises:
         ValueError: An ID is invalid, or the arguments differ in length.
     """
-    request_id, prediction, score, user = map(_to_plain, (request_id, prediction, score, user))
-    if type(request_id) is list:
-        given = {"prediction": prediction, "score": score, "user": user}
-        columns = [_align(name, one, len(request_id)) for name, one in given.items()]
-        for one, predicted, scored, person in zip(request_id, *columns, strict=True):
-            # The ledger checks these IDs, so that an invalid one costs only its own row.
-            yield 1, _encode(_build_record(one, [predicted], scored, person, mirrored))
+    key = "prediction"
+    if prediction is OMITTED:
+        key, prediction, score = "score", score, None
+    request_id, values, score, user = map(_to_plain, (request_id, prediction, score, user))
+    fields = (
+        {str(name): _to_plain(one) for name, one in context.items()} if context is not None else {}
+    )
+    forecasts = _list_forecasts(values) if key == "prediction" else None
+    if type(request_id) is not list:
+        record = _build_record(format_id(request_id, "request_id"), score, user, mirrored, fields)
+        yield from _split_rows(record, key, [*chain(*forecasts)] if forecasts else values)
         return
-    record = _build_record(format_id(request_id, "request_id"), prediction, score, user, mirrored)
-    rows = len(prediction) if type(prediction) is list else 1
+    size = len(request_id)
+    outputs = _align(key, forecasts or values, size)
+    columns = [_align("score", score, size), _align("user", user, size, may_repeat=True)]
+    columns += [_align(name, one, size, may_repeat=True) for name, one in fields.items()]
+    for one, output, scored, person, *cells in zip(request_id, outputs, *columns, strict=True):
+        # The ledger checks these IDs, so that an invalid one costs only its own row.
+        record = _build_record(one, scored, person, mirrored, dict(zip(fields, cells, strict=True)))
+        record[key] = output if forecasts else [output]
+        yield len(record[key]), _encode(record)
+
+
+def _list_forecasts(values: Any) -> list[list[Any]] | None:
+    """Return the values of each forecast, or None if each prediction is a single value."""
+    if type(values) is not list or _SCALARS.issuperset(map(type, values)):
+        return None
+    rows = [_to_plain(one) for one in values]
+    widths = {len(one) for one in rows if one and type(one) is list}
+    if len(widths) > 1:
+        raise ValueError("the forecasts in `prediction` differ in length")
+    if (width := max(widths, default=1)) == 1:
+        return None
+    return [one if one and type(one) is list else [None] * width for one in rows]
+
+
+def _split_rows(record: dict[str, Any], key: str, values: Any) -> Iterator[tuple[int, str]]:
+    rows = len(values) if type(values) is list else 1
     if rows <= 1:
+        record[key] = values
         yield from [(1, _encode(record))] * rows
         return
-    scores = None if score is None else _align("score", score, rows)
+    columns = {"score": _align("score", record["score"], rows)} if "score" in record else {}
+    columns[key] = values
     for row in range(0, rows, RECORD_ROWS):
-        part = slice(row, row + RECORD_ROWS)
-        record |= {"row": row, "prediction": prediction[part], "score": scores and scores[part]}
-        yield len(record["prediction"]), _encode(record)
+        part = {name: one[row : row + RECORD_ROWS] for name, one in columns.items()}
+        yield len(part[key]), _encode({**record, **part, "row": row})
 
 
 def _build_record(
-    request_id: Any, prediction: Any, score: Any, user: Any, mirrored: bool
+    request_id: Any, score: Any, user: Any, mirrored: bool, context: dict[str, Any]
 ) -> dict[str, Any]:
-    record = {"request_id": request_id, "prediction": prediction}
+    record = {"request_id": request_id}
     if score is not None:
         record["score"] = score
     if user is not None and user != "":
         record["user"] = user
     if mirrored:
         record["mirrored"] = True
+    if context:
+        record["context"] = context
     return record
 
 
-def _align(name: str, values: Any, rows: int) -> list[Any]:
-    if type(values) is not list and (values is None or name == "user" or rows == 1):
+def _align(name: str, values: Any, rows: int, *, may_repeat: bool = False) -> list[Any]:
+    if type(values) is not list and (values is None or may_repeat or rows == 1):
         return [values] * rows
     if type(values) is not list or len(values) != rows:
         raise ValueError(f"`{name}` must have one value for each of the {rows} rows")

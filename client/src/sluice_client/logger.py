@@ -9,7 +9,8 @@ import threading
 import time
 import weakref
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple, Self
@@ -19,7 +20,7 @@ import httpx
 from sluice_client.connections import Connections
 from sluice_client.endpoints import Server, Token, format_id
 from sluice_client.errors import InvalidInputError
-from sluice_client.log_records import count_rows, encode_records
+from sluice_client.log_records import OMITTED, count_rows, encode_records
 from sluice_client.predictor import parse_url, read_ledger_token
 from sluice_client.retries import (
     Request,
@@ -115,8 +116,8 @@ class PredictionLogger:
         self._changed, self._wake = threading.Condition(), threading.Event()
         self._queues: dict[tuple[str, str], _Queue] = {}
         self._counts, self._warned = Counter[str](), dict[str, float]()
-        self._size = self._flushing = 0
-        self._is_sending = self._has_finalizer = False
+        self._size = self._flushing = self._reported = 0
+        self._is_sending = self._has_finalizer = self._has_given_up = False
 
     def log(
         self,
@@ -124,10 +125,11 @@ class PredictionLogger:
         *,
         version: str | int,
         request_id: Any,
-        prediction: Any,
+        prediction: Any = OMITTED,
         score: Any = None,
         mirrored: bool = False,
         user: Any = None,
+        context: Mapping[str, Any] | None = None,
     ) -> None:
         """Buffer predictions. This never waits for the network, and never raises for bad values.
 
@@ -135,19 +137,27 @@ class PredictionLogger:
             name: The name of the deployment.
             version: The version that made the prediction, as in the manifest.
             request_id: The ID that both versions and the label share, or an array with one per row.
-            prediction: A class or a number, or an array with one per row. None reports a failure.
+            prediction: A class or a number, or an array with one per row. The values of a forecast
+                are consecutive rows. None reports a failure. By default, it is the most probable
+                class according to `score`.
             score: For each row, the probabilities of all classes. One number is the probability of
                 the positive class or, with more than two classes, of the predicted one.
             mirrored: Whether the prediction was discarded instead of being used.
             user: The ID of the end user, or an array that matches an array of request IDs.
+            context: The caller and a few inputs, such as `{"caller": "web", "country": "DE"}`. A
+                split gets no verdict if its versions differ in them. Values can be arrays too.
         """
         try:
             key, now = (format_id(name, "name"), format_id(version, "version")), time.monotonic()
-            encoded = encode_records(request_id, prediction, score, user, mirrored)
+            encoded = encode_records(request_id, prediction, score, user, mirrored, context)
             self._add(key, [_Record(now, rows, text) for rows, text in encoded])
+            if _EXITING.is_set():  # no later flush would follow
+                self.close(0 if self._has_given_up else EXIT_SECONDS)
         except Exception as error:  # noqa: BLE001 - logging must not fail the application's request
             with self._changed:
-                self._counts["dropped"] += count_rows(prediction)
+                self._counts["dropped"] += count_rows(
+                    score if prediction is OMITTED else prediction
+                )
             self._warn("invalid", f"{name}: dropped a log: {error}")
 
     @property
@@ -158,23 +168,40 @@ class PredictionLogger:
 
     def flush(self, timeout: float = TIMEOUT_SECONDS) -> LogStats:
         """Wait until no log is pending, for at most `timeout` seconds, and return the counts."""
+        deadline = time.monotonic() + timeout
         with self._changed:
             self._flushing += 1
-            try:
+            lacks_thread = bool(self._counts["pending"]) and not self._is_sending
+            self._is_sending |= lacks_thread
+        try:
+            while lacks_thread and time.monotonic() < deadline and self._send_due(math.inf):
+                pass
+            with self._changed:
                 self._wake.set()
-                self._changed.wait_for(lambda: not self._counts["pending"], timeout)
-            finally:
+                left = 0 if lacks_thread else timeout
+                self._changed.wait_for(lambda: not self._counts["pending"], left)
+        finally:
+            with self._changed:
                 self._flushing -= 1
+                self._is_sending &= not lacks_thread
         return self.stats
 
     def close(self, timeout: float = EXIT_SECONDS) -> None:
-        """Flush, and drop what is left with a warning. This also happens at a normal exit."""
-        self.flush(timeout)
+        """Send all logs, and report any that were dropped. This also happens at a normal exit.
+
+        The remaining logs are dropped once `timeout` seconds pass without progress.
+        """
+        before = self.stats.pending
+        while 0 < (pending := self.flush(timeout).pending) < before:
+            before = pending
         with self._changed:
             self._counts["dropped"] += (left := self._counts.pop("pending", 0))
             self._queues, self._size = {}, 0
-        if left:
-            _log.warning("Dropped %d logged rows that could not be sent in time", left)
+            self._has_given_up |= bool(left)
+            reported, self._reported = self._reported, self._counts["dropped"]
+        if self._reported > reported:
+            text = "Dropped %d logged rows in all, of which %d could not be sent in time"
+            _log.warning(text, self._reported, left)
         for http in self._pools.release():
             http.close()
 
@@ -212,8 +239,9 @@ class PredictionLogger:
             self._counts["pending"] += sign * one.rows
 
     def _start(self) -> None:
-        threading.Thread(target=self._run, name="sluice-log", daemon=True).start()
-        self._is_sending = True
+        with suppress(RuntimeError):  # at exit, Python 3.12 starts no thread, so `flush` sends
+            threading.Thread(target=self._run, name="sluice-log", daemon=True).start()
+            self._is_sending = True
         if not self._has_finalizer and (module := sys.modules.get("multiprocessing.util")):
             module.Finalize(None, _close_all, exitpriority=0)  # its workers skip `atexit`
             self._has_finalizer = True
@@ -231,10 +259,15 @@ class PredictionLogger:
                     self._is_sending = False
                     return
                 now = math.inf if self._flushing and not has_backlog else time.monotonic()
-                due = [item for item in self._queues.items() if item[1].due <= now]
-                are_full = [_fill_batch(queue) for _, queue in due]
-            are_sent = [self._send(key, queue) for key, queue in due]
-            has_backlog = any(map(all, zip(are_full, are_sent, strict=True)))
+            has_backlog = self._send_due(now)
+
+    def _send_due(self, now: float) -> bool:
+        """Send a batch of each version that is due, and return whether more can follow at once."""
+        with self._changed:
+            due = [(key, one) for key, one in self._queues.items() if one.size and one.due <= now]
+            are_full = [_fill_batch(queue) for _, queue in due]
+        are_sent = [self._send(key, queue) for key, queue in due]
+        return any(map(all, zip(are_full, are_sent, strict=True)))
 
     def _send(self, key: tuple[str, str], queue: _Queue) -> bool:
         now, subject = time.monotonic(), f"{key[0]}, version {key[1]}"
@@ -309,15 +342,18 @@ def _list_problems(found: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 _LOGGERS: Final = weakref.WeakSet[PredictionLogger]()
+_EXITING: Final = threading.Event()
 
 
 @atexit.register
 def _close_all() -> None:
+    _EXITING.set()
     for logger in list(_LOGGERS):
         logger.close()
 
 
 def _reset_all() -> None:
+    _EXITING.clear()
     for logger in _LOGGERS:
         logger._reset()  # noqa: SLF001 - a part of the class
 

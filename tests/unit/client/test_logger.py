@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
@@ -15,7 +16,7 @@ from support.eventually import eventually
 
 class Receiver:
     def __init__(self, **options):
-        self.records, self.failure = [], None
+        self.records, self.failure, self.seconds = [], None, 0
         http = httpx.Client(transport=httpx.MockTransport(self._respond))
         self.logger = PredictionLogger("ledger.invalid", http_client=http, **options)
 
@@ -25,6 +26,7 @@ class Receiver:
     def _respond(self, request):
         if self.failure or request.url.params["version"] != "1":
             return httpx.Response(self.failure or 409, text="<html>")
+        time.sleep(self.seconds)
         self.records += (records := json.loads(request.content)["records"])
         rows = sum(np.size(one["prediction"]) for one in records)
         return httpx.Response(200, json={"new": rows, "refused": []})
@@ -50,6 +52,7 @@ def test_unknown_version_fills_the_buffer_at_its_own_cost(caplog):
     eventually(lambda: receiver.logger.stats.sent, within=5)
     receiver.logger.close(0)
     assert receiver.logger.stats == LogStats(sent=1, dropped=1000)
+    assert "Dropped 1000 logged rows" in caplog.text
 
 
 def test_threads_share_a_logger():
@@ -94,6 +97,27 @@ asyncio.run(handle())
 def test_each_process_sends_its_own_logs_once_at_exit():
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
     assert sorted(output.split()) == ["fork", "parent", "task", "worker"]
+
+
+def test_a_backlog_is_sent_although_it_takes_longer_than_the_timeout():
+    receiver = Receiver()
+    receiver.seconds = 0.05
+    receiver.log("a", [1] * 60_000)
+    receiver.logger.close(1)
+    assert receiver.logger.stats == LogStats(sent=60_000)
+
+
+@pytest.mark.parametrize("threads", ["", "threading.Thread.start = refuse"])
+def test_logs_of_a_later_exit_handler_are_sent(threads):
+    first = f"""
+import atexit, threading
+def refuse(_):
+    raise RuntimeError("can't create new thread at interpreter shutdown")
+atexit.register(lambda: log("late"))
+{threads}"""
+    program = first + PROGRAM.partition("if not os.fork")[0]
+    output = subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert output.split() == ["parent", "late"]
 
 
 POOL = """

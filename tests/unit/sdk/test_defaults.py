@@ -47,6 +47,7 @@ METHODS = {
     "key show": "show_key",
     "ledger archive": "configure_archive",
     "ledger event": "import_events",
+    "ledger log": "import_logs",
     "ledger label": "import_labels",
     "ledger retention": "set_retention",
     "notifications test": "test_notifications",

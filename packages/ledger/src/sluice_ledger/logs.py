@@ -69,6 +69,7 @@ class LogPolicy(BaseModel, frozen=True):
     attempt: str = ""
     since: int = 0
     """The ledger's cursor when that attempt began."""
+    since_tick: int = 0
 
 
 def locate_policy(deployment: str) -> DocumentKey:

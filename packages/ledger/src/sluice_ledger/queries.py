@@ -17,7 +17,7 @@ from pydantic import AfterValidator, Field
 from typing_extensions import override
 
 from sluice_ledger import archive_status as archive
-from sluice_ledger import logs, sums
+from sluice_ledger import balance, fit, logs, sums
 from sluice_ledger.feedback import FeedbackOutcomes, PerUser, sum_feedback
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
@@ -595,6 +595,28 @@ class SteadySplitQuery(OfCohort[logs.LogStart], name="steady-split"):
     def evaluate(self, snapshot: Snapshot) -> logs.LogStart:
         ticks = snapshot.select(logs.SERVED_BY_TICK, self._build_values(snapshot))
         return logs.LogStart(cursor=logs.find_last_change(ticks) or self.cursor)
+
+
+@dataclass(frozen=True, kw_only=True)
+class BalanceQuery(OfCohort[balance.Balance], name="balance"):
+    """Compare the logged context, or the labels, of the revision's mature rows with stable's."""
+
+    stable: Name
+    of_labels: bool = False
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> balance.Balance:
+        read = balance.read_label_balance if self.of_labels else balance.read_context_balance
+        return read(snapshot, self._build_values(snapshot))
+
+
+@dataclass(frozen=True, kw_only=True)
+class FitQuery(OfRevision[fit.Fit], name="fit"):
+    """Test the latest served predictions against their labels, if any came after the cursor."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> fit.Fit:
+        return fit.read_fit(snapshot, self.to_dict())
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -18,7 +18,7 @@ from sluice.services.messages.notices import warn
 if TYPE_CHECKING:
     import pandas as pd
 
-__all__ = ["EventTotals", "Outcomes", "Submission", "blame_file"]
+__all__ = ["EventTotals", "Outcomes", "Submission", "blame_file", "locate_table"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -156,7 +156,7 @@ class Outcomes(ClientBase):
             from sluice.services.tables.source_options import format_source
 
             is_name = source and not source.keys().isdisjoint(("catalog", "repo"))
-            keys = format_source(fspath(path) if is_name else _locate(path), source, query)
+            keys = format_source(fspath(path) if is_name else locate_table(path), source, query)
             table = run.parse_label_source(keys, encoding)
             request = run.LabelImport(
                 source=table, watermark=watermark, correct=correct, full=full, deployment=deployment
@@ -165,7 +165,7 @@ class Outcomes(ClientBase):
                 return run.to_submission(run.import_labels(ledger, request))
         with blame_file():
             labels, doubtful = read_labels(
-                _locate(path), encoding, correct=correct, deployment=deployment
+                locate_table(path), encoding, correct=correct, deployment=deployment
             )
         with open_target_ledger(self._target, "label") as ledger:
             return submit_labels(ledger, [one.record for one in labels], doubtful)
@@ -193,7 +193,7 @@ class Outcomes(ClientBase):
         from sluice.services.labels.outcomes import submit_events
 
         with blame_file():
-            events = [one.record for one in read_events(_locate(path), encoding, deployment)]
+            events = [one.record for one in read_events(locate_table(path), encoding, deployment)]
         with open_target_ledger(self._target, "label") as ledger:
             self._wait_for_recording()
             return submit_events(ledger, events, has_ids=True)
@@ -252,7 +252,8 @@ def blame_file() -> Iterator[None]:
         raise InvalidInputError(error.problem, hint=error.hint, code=error.code) from None
 
 
-def _locate(path: PathLike) -> str:
+def locate_table(path: PathLike) -> str:
+    """Return a URL, or an absolute path."""
     if not isinstance(path, str) and not hasattr(path, "__fspath__"):
         raise InvalidInputError(
             f"`path` must be a path or a URL, not {type(path).__name__}",

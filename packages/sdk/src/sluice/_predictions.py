@@ -1,13 +1,14 @@
 """Online predictions."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+from sluice._base import PathLike
 from sluice._boundary import public
 from sluice._durations import Seconds, to_seconds
-from sluice._ledger import Outcomes
+from sluice._ledger import Outcomes, blame_file, locate_table
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -84,16 +85,17 @@ class Predictions(Outcomes):
         self._recorded_at = time.monotonic() + _RECORDING_SECONDS
         return result
 
-    def log(  # not `public`, which would cost several times as much as the call
+    def log(
         self,
         name: str,
         *,
         version: str | int,
         request_id: Any,
-        prediction: Any,
+        prediction: Any = ...,
         score: Any = None,
         mirrored: bool = False,
         user: Any = None,
+        context: Mapping[str, Any] | None = None,
     ) -> None:
         """Buffer predictions for a deployment in log-only mode, and send them in the background.
 
@@ -107,7 +109,51 @@ class Predictions(Outcomes):
             score=score,
             mirrored=mirrored,
             user=user,
+            context=context,
         )
+
+    @public
+    def import_logs(
+        self,
+        name: str,
+        path: PathLike,
+        *,
+        version: str | int = "",
+        mirrored: bool = False,
+        prediction: str = "prediction",
+        score: str = "score",
+        encoding: str | None = None,
+    ) -> "LogStats":
+        """Log a table of predictions for a deployment in log-only mode, like `sluice ledger log`.
+
+        Args:
+            name: The name of the deployment.
+            path: A file, folder, glob pattern or URL, in any format that training reads. The table
+                has `request_id`, a prediction or a score, and optionally `version`, `mirrored`,
+                `row` and `user`.
+            version: The version of the rows that name none.
+            mirrored: Whether the rows without `mirrored` were discarded instead of being used.
+            prediction: The column with the predictions.
+            score: The column with the probabilities.
+            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+
+        Raises:
+            InvalidInputError: A line is invalid, and nothing was stored. Or some rows were
+                rejected, and the others were stored.
+            SluiceError: Sluice is unavailable, or no manifest names the deployment or a version.
+        """
+        from sluice.services.labels.log_table import LogTable, log_table
+
+        table = LogTable(
+            path=locate_table(path),
+            version=str(version),
+            mirrored=mirrored,
+            prediction=prediction,
+            score=score,
+            encoding=encoding,
+        )
+        with blame_file():
+            return log_table(self._target, name, table)
 
     @public
     def flush_logs(self, timeout: Seconds = 30.0) -> "LogStats":

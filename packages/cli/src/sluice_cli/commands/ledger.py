@@ -164,3 +164,48 @@ def event(
     events = read_events(file, encoding, deployment)
     contradicting = submit_events(target, ledger, print_text, events)
     raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)
+
+
+@app.command()
+@with_target_excluding()
+def log(
+    target: Target,
+    name: Annotated[str, typer.Argument(help="name of the deployment")],
+    file: Annotated[
+        str,
+        typer.Argument(
+            help="table with request_id, prediction or score, and optionally version, mirrored, row"
+            " and user"
+        ),
+    ],
+    *,
+    version: Annotated[str, typer.Option(help="version of the rows that name none")] = "",
+    mirrored: Annotated[
+        bool, typer.Option("--mirrored", help="the predictions were not used, as in a shadow")
+    ] = False,
+    prediction: Annotated[
+        str, typer.Option(metavar="COLUMN", help="column with the class or number")
+    ] = "prediction",
+    score: Annotated[
+        str, typer.Option(metavar="COLUMN", help="column with the positive class's probability")
+    ] = "score",
+    encoding: EncodingOption = None,
+) -> None:
+    """Log a table of predictions for a deployment in log-only mode. Logging one twice is safe.
+
+    The table can be a file, folder, glob pattern or URL, in any format that training reads. An
+    empty prediction counts as a failure of its version.
+    """
+    from sluice.services.labels.log_table import LogTable, format_logged, log_table
+
+    from sluice_cli.output import print_text
+
+    table = LogTable(
+        path=file,
+        version=version,
+        mirrored=mirrored,
+        prediction=prediction,
+        score=score,
+        encoding=encoding,
+    )
+    print_text(format_logged(log_table(target, name, table)))

@@ -7,11 +7,12 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
-from pydantic import BaseModel, BeforeValidator, Field
+from pydantic import BaseModel, BeforeValidator, Field, model_validator
 
 from sluice_ledger.api_types import MAX_RECORDS
+from sluice_ledger.balance import tag_context
 from sluice_ledger.batch import BatchResult, RecordBatch, digest_user, find_subjects
 from sluice_ledger.errors import Refusal
 from sluice_ledger.interface import Ledger
@@ -26,7 +27,11 @@ from sluice_ledger.validation import MAX_ROW, Name, Subject
 
 MAX_SPLIT_AGE_SECONDS = 60
 """Older rows of a split would be compared with rows from another time and weight."""
-_FLOAT_ERROR, _ROUNDING = 1e-5, 0.01
+MAX_CONTEXT = 16
+_Field = Annotated[str, Field(pattern=r"^\w[\w .-]{0,63}$")]
+_FLOAT_ERROR, _ROUNDING, _THRESHOLD = 1e-5, 0.01, 0.5
+_Row = tuple[str, float | None, str]
+"""A prediction, its probability, and why it is invalid. A failure has the prediction ""."""
 _AS_TEXT = BeforeValidator(lambda value: str(value) if type(value) is int else value)
 
 
@@ -34,8 +39,9 @@ class LogIn(BaseModel, strict=True, extra="forbid", use_attribute_docstrings=Tru
     """The predictions of one version for one request."""
 
     request_id: Annotated[Name, _AS_TEXT]
-    prediction: Any
-    """A class or number, or a list with one for each row. Null reports a failure."""
+    prediction: Any = None
+    """A class or number, or a list with one for each row. The values of forecasts become
+    consecutive rows. Null reports a failure. If omitted, it is the most probable class."""
     score: Any = None
     """For each row, the probabilities of all classes, or one probability: that of the positive
     class if there are two, and otherwise that of the predicted class."""
@@ -44,13 +50,48 @@ class LogIn(BaseModel, strict=True, extra="forbid", use_attribute_docstrings=Tru
     mirrored: bool = False
     """Whether the application discarded the prediction."""
     user: Annotated[Subject, _AS_TEXT] | None = None
+    context: Annotated[dict[_Field, str | float | bool | None], Field(max_length=MAX_CONTEXT)] = {}
+    """The caller and some inputs. A split is checked for equal distributions of each."""
     age: Annotated[float, Field(ge=0, le=MAX_MATURITY_SECONDS)] = 0
     """The seconds since the prediction. Unlike a time, it does not depend on the sender's clock."""
 
+    @model_validator(mode="after")
+    def _require_output(self) -> Self:
+        if not {"prediction", "score"} & self.model_fields_set:
+            raise ValueError("has neither a prediction nor a score")
+        if len({len(one) for one in _to_rows(self.prediction) if one and type(one) is list}) > 1:
+            raise ValueError("has forecasts of different lengths")
+        return self
+
     @property
-    def predictions(self) -> list[Any]:
-        """The prediction of each row. An empty list is one failure."""
-        return self.prediction or [None] if type(self.prediction) is list else [self.prediction]
+    def has_only_scores(self) -> bool:
+        """Whether the predictions follow from the scores."""
+        return "prediction" not in self.model_fields_set
+
+    def count_rows(self) -> int:
+        """Return the number of rows without building them."""
+        rows = _to_rows(self.score if self.has_only_scores else self.prediction)
+        return len(rows) * (1 if self.has_only_scores else _find_width(rows))
+
+    def list_predictions(self) -> list[Any]:
+        """Return the prediction of each row. A failed forecast fails in each of its rows."""
+        rows = _to_rows(self.prediction)
+        if (width := _find_width(rows)) == 1:
+            return rows
+        return [
+            value
+            for one in rows
+            for value in (one if one and type(one) is list else [None] * width)
+        ]
+
+
+def _to_rows(value: Any) -> list[Any]:
+    """An empty list is one failure."""
+    return value or [None] if type(value) is list else [value]
+
+
+def _find_width(rows: list[Any]) -> int:
+    return next((len(one) for one in rows if one and type(one) is list), 1)
 
 
 def store_logs(
@@ -69,13 +110,14 @@ def store_logs(
     policy = _read_policy(ledger, deployment, version)
     items = json_items.parse_items(body, json_items.RECORDS)
     fit, refused = validate_items(items, LogIn.model_validate)
-    if sum(len(one.predictions) for one in fit.values()) > MAX_RECORDS:
+    if sum(one.count_rows() for one in fit.values()) > MAX_RECORDS:
         problem = f"body: too many rows; send at most {MAX_RECORDS} per request"
         raise HttpError(413, problem, code="BodyTooLarge")
     known, now = policy.versions[version], time.time()
     parser, rows, invalid = parser_for(known.target), [], dict[int, Refusal]()
     for index, log in fit.items():
         is_late = policy.is_split and log.age > MAX_SPLIT_AGE_SECONDS
+        tags = tag_context(log.context) if policy.is_split and log.context else None
         for row, (text, confidence, problem) in enumerate(_read_rows(log, known, parser), log.row):
             if problem:
                 reason = f"{problem}, so the row counts as a failure of this version"
@@ -90,6 +132,7 @@ def store_logs(
                     confidence=confidence,
                     mirrored=log.mirrored or not text,
                     at=now - log.age,
+                    segments=tags,
                     subject=log.user and digest_user(log.user),
                 )
             )
@@ -125,11 +168,14 @@ def _read_policy(ledger: Ledger, deployment: str, version: str) -> LogPolicy:
     return policy
 
 
-def _read_rows(
-    log: LogIn, known: LoggedVersion, parser: LabelParser
-) -> Iterator[tuple[str, float | None, str]]:
-    """Yield each row's prediction, its probability, and why it is invalid. A failure has ""."""
-    values, scores = log.predictions, log.score
+def _read_rows(log: LogIn, known: LoggedVersion, parser: LabelParser) -> Iterator[_Row]:
+    if log.has_only_scores:
+        return (_read_score(one, known) for one in map(_unwrap, _to_rows(log.score)))
+    return _read_predictions(log, known, parser)
+
+
+def _read_predictions(log: LogIn, known: LoggedVersion, parser: LabelParser) -> Iterator[_Row]:
+    values, scores = log.list_predictions(), log.score
     if scores is None or len(values) == 1:
         scores = [scores] * len(values)
     is_aligned = type(scores) is list and len(scores) == len(values)
@@ -148,6 +194,22 @@ def _read_rows(
             yield "", None, f"the score {score!a:.60} is not a probability of {count} classes"
         else:
             yield text, confidence, ""
+
+
+def _read_score(score: Any, known: LoggedVersion) -> _Row:
+    """Return a row with the most probable class."""
+    classes = known.target.classes
+    if score is None:
+        return "", None, ""
+    if type(score) is not list and known.positive is None:
+        return "", None, "a single score without a prediction needs two model.response.classes"
+    if not classes or _read_confidence(score, classes[0], known) is None:
+        return "", None, f"the score {score!a:.60} is not a probability of {len(classes)} classes"
+    if type(score) is list:
+        name = classes[score.index(max(score))]
+    else:
+        name = next(one for one in classes if (one == known.positive) == (score > _THRESHOLD))
+    return name, _read_confidence(score, name, known), ""
 
 
 def _unwrap(value: Any) -> Any:

@@ -1,5 +1,6 @@
 """The prediction logger of an installation, which finds the address and the token itself."""
 
+import json
 import os
 from contextlib import ExitStack
 from dataclasses import replace
@@ -30,6 +31,10 @@ class InstallationLogger(PredictionLogger):
     def close(self, *args: Any, **options: Any) -> None:
         super().close(*args, **options)
         self._disconnect()
+
+    def send(self, name: str, version: str, records: list[dict[str, Any]]) -> dict[str, Any]:
+        """Send records at once, and return the ledger's response."""
+        return self._post((name, version), json.dumps({"records": records}).encode())
 
     @override
     def _post(self, key: tuple[str, str], body: bytes) -> dict[str, Any]:

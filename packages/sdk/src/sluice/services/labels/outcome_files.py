@@ -118,8 +118,8 @@ def _is_of_batch(line: TableRow) -> bool:
 def parse_label(line: TableRow, deployment: str, *, correct: bool) -> Label:
     """Return the label of a row, or raise `LedgerError` if its ID or row index is invalid."""
     return Label(
-        request_id=_parse_id(line, "request_id"),
-        row=_parse_row(line),
+        request_id=parse_id(line, "request_id"),
+        row=parse_row(line),
         label=line.cells["label"],
         at=time.time(),
         correction=correct,
@@ -137,9 +137,9 @@ def _parse_event(line: TableRow, deployment: str) -> KpiEvent:
             code="InvalidNumber",
         )
     return KpiEvent(
-        event_id=_parse_id(line, "event_id"),
-        request_id=_parse_id(line, "request_id"),
-        row=_parse_row(line),
+        event_id=parse_id(line, "event_id"),
+        request_id=parse_id(line, "request_id"),
+        row=parse_row(line),
         name=line.cells["name"],
         value=float(value),
         at=time.time(),
@@ -155,12 +155,13 @@ def _parse_deployment(line: TableRow) -> str:
 
 def _parse_subject(line: TableRow) -> str | None:
     """Return the subject's digest. pandas writes `7.0` for 7 in a column with missing values."""
-    text = _parse_id(line, "subject")
+    text = parse_id(line, "subject")
     whole = _ZERO_DECIMALS.fullmatch(text)
     return digest_user(whole[1] if whole else text) if text else None
 
 
-def _parse_id(line: TableRow, column: str) -> str:
+def parse_id(line: TableRow, column: str) -> str:
+    """Return an ID, or raise `LedgerError` if a spreadsheet has rounded it."""
     text = line.cells[column]
     if _ROUNDED.fullmatch(text):
         raise LedgerError(
@@ -201,7 +202,7 @@ def _check_long_ids(lines: Iterable[TableRow], column: str) -> Collection[str]:
     return first.keys()
 
 
-def _parse_row(line: TableRow) -> int:
+def parse_row(line: TableRow) -> int:
     """Parse the row index. Accept `2.0`, which pandas writes in a column with missing values."""
     if _is_of_batch(line):
         return 0  # in batch output, a `row` column comes from the source table

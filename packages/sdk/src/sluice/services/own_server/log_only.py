@@ -31,6 +31,8 @@ def draft_log_spec(given: Server, labels: Labels | None, *, has_labels: bool) ->
         problem = Text("{} does not apply to {--log-only}", Option(f"--{name.replace('_', '-')}"))
         raise SpecError(problem, hint="omit it", code="ConflictingArguments")
     classes, positive = list_texts(given.classes), class_text(given.positive)
+    if given.objective == "score" and not classes:
+        classes = ["0", "1"]
     if not (classes or given.objective == "amount"):
         raise ask_for(
             "the kind of prediction is unknown", Text("pass {--classes}, or {--objective amount}")

@@ -1,0 +1,145 @@
+"""Logs a table of predictions for a deployment in log-only mode."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from sluice_base.text import Text
+from sluice_client import LogStats
+from sluice_client.logger import BATCH_ROWS
+from sluice_core.text import format_count
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.label_parser import parse_number, parse_truth_value
+from sluice_ledger.server.logs import MAX_SPLIT_AGE_SECONDS
+
+from sluice.services.installation.target import Target
+from sluice.services.labels.file_submission import MAX_SHOWN
+from sluice.services.labels.logger import InstallationLogger
+from sluice.services.labels.outcome_files import parse_id, parse_row
+from sluice.services.labels.table_file import Columns, TableRow, read_rows
+from sluice.services.messages.notices import warn
+
+_AGE_SECONDS: Final = MAX_SPLIT_AGE_SECONDS + 1
+"""The gates of a split must not count these rows, because their times and weights are unknown."""
+_STORED: Final = ("new", "known", "erased")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogTable:
+    """Where the predictions are, and the defaults for their optional columns."""
+
+    path: str
+    version: str = ""
+    mirrored: bool = False
+    prediction: str = "prediction"
+    score: str = "score"
+    encoding: str | None = None
+
+
+class _Log(NamedTuple):
+    location: str
+    version: str
+    record: dict[str, Any]
+
+
+def log_table(target: Target, name: str, table: LogTable) -> LogStats:
+    """Send all rows. Sending a row twice is safe.
+
+    Raises:
+        LedgerError: A line is invalid, and nothing was sent. Or some rows were rejected.
+        SluiceError: Sluice is unavailable, or does not know the deployment or a version.
+    """
+    counts, problems = Counter[str](), list[str]()
+    logs = _read_logs(table)
+    with InstallationLogger(target) as logger:
+        for version in dict.fromkeys(one.version for one in logs):  # fail before any row is stored
+            logger.send(name, version, [])
+        for batch in _split_batches(logs):
+            found = logger.send(name, batch[0].version, [one.record for one in batch])
+            counts.update({key: found.get(key, 0) for key in (*_STORED, "failed", "late")})
+            problems += _list_problems(batch, found)
+    sent = sum(counts[key] for key in _STORED)
+    if counts["late"]:
+        warn(
+            f"{name} compares a split, whose gates need live logs, so these rows are only monitored"
+        )
+    if problems:
+        title = (
+            f"logged {format_count(sent, 'row')}, including {counts['failed']:,} as failures, and"
+            f" rejected {len(logs) - sent:,}:"
+        )
+        raise LedgerError("\n".join([title, *problems[:MAX_SHOWN]]), code="RecordsRejected")
+    return LogStats(sent=sent, failed=counts["failed"])
+
+
+def format_logged(stats: LogStats) -> str:
+    """Summarize the result of `log_table` in one line."""
+    failed = f", including {format_count(stats.failed, 'failure')}" if stats.failed else ""
+    return f"Logged {format_count(stats.sent, 'prediction')}{failed}"
+
+
+def _read_logs(table: LogTable) -> list[_Log]:
+    named = {table.prediction, table.score} - {"prediction", "score"}
+    optional = (table.prediction, table.score, "version", "mirrored", "row", "user")
+    columns = Columns(
+        required=("request_id", *sorted(named)), optional=optional, number=table.prediction
+    )
+    lines = read_rows(table.path, columns, table.encoding)
+    outputs = {
+        key: column
+        for key, column in (("prediction", table.prediction), ("score", table.score))
+        if any(line.cells[column] for line in lines)
+    }
+    if not outputs:
+        raise LedgerError(
+            f"{table.path}: there are no values in a column {table.prediction} or {table.score}",
+            hint=Text("name the column with {--prediction} or {--score}"),
+            code="MissingColumn",
+        )
+    return [_parse_log(line, table, outputs) for line in lines]
+
+
+def _parse_log(line: TableRow, table: LogTable, outputs: dict[str, str]) -> _Log:
+    cells = line.cells
+    if not (version := cells["version"] or table.version):
+        raise LedgerError(
+            f"{line.location}: the row has no version",
+            hint=Text("set {--version}, or add a column `version`"),
+            code="EmptyValue",
+        )
+    if (mirrored := _parse_flag(cells["mirrored"], default=table.mirrored)) is None:
+        problem = f"{line.location}: mirrored is {cells['mirrored']!r}"
+        raise LedgerError(problem, hint="use true or false", code="InvalidValue")
+    record: dict[str, Any] = {key: cells[column] or None for key, column in outputs.items()}
+    if record.get("score") and (score := parse_number(record["score"])) is not None:
+        record["score"] = float(score)
+    record |= {
+        "request_id": parse_id(line, "request_id"),
+        "row": parse_row(line),
+        "user": cells["user"] or None,
+        "mirrored": mirrored,
+        "age": _AGE_SECONDS,
+    }
+    return _Log(line.location, version, record)
+
+
+def _parse_flag(text: str, *, default: bool) -> bool | None:
+    number = parse_number(text) if text else default
+    value = parse_truth_value(text) if number is None else number
+    return bool(value) if value in {0, 1} else None
+
+
+def _split_batches(logs: Sequence[_Log]) -> Iterator[list[_Log]]:
+    for start in range(0, len(logs), BATCH_ROWS):
+        by_version = defaultdict(list)
+        for one in logs[start : start + BATCH_ROWS]:
+            by_version[one.version].append(one)
+        yield from by_version.values()
+
+
+def _list_problems(batch: Sequence[_Log], found: dict[str, Any]) -> Iterator[str]:
+    for one in found["refused"][:MAX_SHOWN]:
+        yield f"{batch[one.get('index', 0)].location}: {one['reason']}"
+    for one in found.get("contradictions", ())[:MAX_SHOWN]:
+        yield f"{one['request_id']} already has the prediction {one['kept']}, not {one['refused']}"
