@@ -4725,7 +4725,8 @@ spec:
                     concern:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`,
-                        `NoAnchor`, `PeriodLoss`, `Untrusted`, `Withdrawn` or `Suspected`.'
+                        `NoAnchor`, `PeriodLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`,
+                        `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:

@@ -29,6 +29,7 @@ from sluice_operator.controller.restore import parse_status
 from sluice_operator.evidence.class_coverage import ClassCoverage
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.evidence.ledger import LedgerEvidence
+from sluice_operator.evidence.split_balance import SplitBalance
 from sluice_operator.rollout.gates import find_enforced_gates
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.model_interface import ModelInterface, ObjectiveInterface
@@ -41,6 +42,7 @@ RENEWAL_SECONDS = 60
 """How often the policy is written again, in case the ledger was restored."""
 _SET_BASELINE = "name the version that serves in spec.model.baseline.version"
 _CHECK = "check the application's log for warnings from sluice_client"
+_UNCHECKED = "log `context` to check that both versions get the same callers and inputs"
 _RESTART = "to leave out earlier rows, abort and retry the rollout"
 
 
@@ -52,6 +54,7 @@ class _Progress:
     counts: LogCounts
     start: LogStart | None = None
     coverage: ClassCoverage | None = None
+    balance: SplitBalance | None = None
     renew_at: float = 0.0
 
 
@@ -133,14 +136,17 @@ class _LogEngine:
             return found
         if doubt := self._find_doubt(ledger, progress, ages):
             return doubt
+        if progress.balance and not progress.balance.has_context:
+            found = Message(COMPLETE, f"{found}; {_UNCHECKED}")
         return Message(COMPLETE, str(serving)) if serving.code == "NoLogs" else found
 
     def _find_doubt(
         self, ledger: Ledger, progress: _Progress, ages: dict[str, int]
     ) -> Message | None:
-        """Return why a shadow's pairs would mislead the gates, although there are enough."""
+        """Return why the rows would mislead the gates, although there are enough."""
         if self._is_split:
-            return None
+            difference = self._check_split(ledger)
+            return Message("UnequalSplit", difference) if difference else None
         stable, candidate = self._status.routing.revisions
         old, new, counts = format_model(stable.uri), format_model(candidate.uri), progress.counts
         if candidate.name in (active := _list_active(ages)) and stable.name not in active:
@@ -154,6 +160,23 @@ class _LogEngine:
             return Message("Incomplete", f"{text}; {remedy}; {_RESTART}")
         gap = progress.coverage and progress.coverage.find_gap(ledger)
         return Message("Incomplete", gap) if gap else None
+
+    def _check_split(self, ledger: Ledger) -> str:
+        """Return how the requests of the two versions differ, or ""."""
+        progress = self._progress.get(self._key)
+        if not (
+            self._is_split
+            and self._is_judging
+            and progress
+            and progress.policy.attempt == self._attempt
+        ):
+            return ""
+        if progress.balance is None:
+            stable, candidate = (one.name for one in self._status.routing.revisions)
+            since = progress.policy.since_tick
+            progress.balance = SplitBalance(self._key[1], stable, candidate, since)
+        progress.balance.update(ledger, self._spec)
+        return progress.balance.describe_difference()
 
     @property
     def _failure_limit(self) -> float:
@@ -174,7 +197,11 @@ class _LogEngine:
             found = ledger.get_document(locate_policy(name))
             policy = LogPolicy.model_validate_json(found.body if found else "{}")
             if policy.attempt != self._attempt:
-                policy = LogPolicy(attempt=self._attempt, since=ledger.last_arrival())
+                policy = LogPolicy(
+                    attempt=self._attempt,
+                    since=ledger.last_arrival(),
+                    since_tick=ledger.present_tick(),
+                )
             progress = self._progress[self._key] = _Progress(policy, LogCounts(cursor=policy.since))
         versions = {
             one.server.version: _describe(name, one)
@@ -277,11 +304,18 @@ class _LogEngine:
                 self._count_failures(name, q) for q in questions if q.metric == Metric.ERROR_RATE
             ]
             others = [self._shorten(name, q) for q in questions if q.metric != Metric.ERROR_RATE]
+            found += self._source.windows(name, tuple(others))
+            difference = self._check_split(self._source.connect())
         except (LedgerError, OSError) as error:
             self._source.close()
             return tuple(one.no_data(str(error), away=True) for one in questions)
-        by_gate = {one.gate: one for one in (*found, *self._source.windows(name, tuple(others)))}
-        return tuple(by_gate[one.gate] for one in questions)
+        by_gate = {one.gate: one for one in found}
+        return tuple(
+            one.no_data(difference)
+            if difference and one.comparison == Comparison.RELATIVE
+            else by_gate[one.gate]
+            for one in questions
+        )
 
     def format_query(self, question: GateQuery) -> str:
         """See `EvidenceSource.format_query`."""

@@ -57,6 +57,7 @@ from sluice_operator.evidence.ledger_segments import (
     split_cohorts,
     split_pairs,
 )
+from sluice_operator.evidence.stable_fit import StableFits
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
 
@@ -623,7 +624,7 @@ class LedgerEvidence:
     ) -> None:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
-        self._pairing = PairingChecks(clock)
+        self._pairing, self._fits = PairingChecks(clock), StableFits(clock)
         self._coverage: dict[str, ClassCoverage] = {}
         self._ledger: Ledger | None = None
         self._tagged: dict[str, tuple[str, ...]] = {}
@@ -714,6 +715,7 @@ class LedgerEvidence:
             window = read(self._ledger, name, question)
             if gap := self._find_class_gap(self._ledger, name, question, window):
                 return question.no_data(gap)
+            window = self._fits.explain(self._ledger, name, question, window)
             return self._pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
             return question.no_data(str(error))

@@ -15,6 +15,7 @@ from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.review_update import ENOUGH_ROWS
 from sluice_judge.verdict import summarize
 
+from sluice_operator.rollout.doubts import confirm_reading
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
@@ -32,6 +33,8 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
     """Return the concern of one gate, whether or not it is accepted."""
     if state is None:
         return None
+    if state.doubt:
+        return state.doubt
     state = state.deciding
     if state.evidence.verdict is Verdict.HARM and gate.on_harm is OnHarm.PAUSE:
         return Concern.HARM
@@ -182,7 +185,7 @@ def _has_only_worst_case_proof(state: GateState) -> bool:
 def accept_concerns(status: Status, concerns: Concerns) -> Status:
     """Return the status in which these concerns no longer stop the attempt."""
     names = tuple(f"{gate}/{concern}" for gate, concern in concerns.items())
-    return replace(status, accepted=(*status.accepted, *names))
+    return confirm_reading(replace(status, accepted=(*status.accepted, *names)))
 
 
 def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Message:

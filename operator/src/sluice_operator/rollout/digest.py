@@ -62,7 +62,7 @@ def _select_fields(version: int) -> dict[str, Any]:
         labels=version > 1,
     )
     gate = _fields(
-        "cursor blind_since seen_at wanted users by_user",
+        "cursor blind_since seen_at wanted users by_user doubt",
         test=test,
         evidence=evidence,
         coverage=_each(_fields("matured labelled wrong users")),

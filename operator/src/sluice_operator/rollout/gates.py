@@ -47,7 +47,7 @@ from sluice_operator.rollout.users import (
     is_dominated,
 )
 
-WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN)
+WAIVED = (Concern.HARM, Concern.TOTAL_MOVED, Concern.WITHDRAWN, Concern.SHARED_FAILURES)
 """Accepting one of these replaces the proof. After any other, the gate is judged on new terms."""
 VS_ANCHOR = "-vs-anchor"
 """Ends the name of a built-in gate that compares with the anchor; see `rollout.anchor_gates`."""

@@ -21,6 +21,7 @@ from sluice_judge.pair_evidence import Concern
 from sluice_judge.policy import AMOUNT, CLASSIFY
 from sluice_judge.segments import list_columns
 
+from sluice_operator.rollout.doubts import choose_stable_check
 from sluice_operator.rollout.gates import (
     adapts_maturity,
     find_awaited_gates,
@@ -90,6 +91,7 @@ def build_queries(
             tally=build_tally_query(gate, status),
             since=since,
             copies=copies if gate.name == checking else None,
+            checks_stable=choose_stable_check(spec, status, gate),
             review=reviews.get(gate.name),
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,

@@ -27,7 +27,7 @@ from sluice_judge.backtest import count_labels
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.late_harm import HOLDING_E, SUSPICIOUS_E
-from sluice_judge.pair_evidence import Concern
+from sluice_judge.pair_evidence import READING_CONCERNS, Concern
 from sluice_judge.pairs.review_update import ENOUGH_ROWS
 
 ALL_TRAFFIC = 100
@@ -183,6 +183,8 @@ class GateState:
     wanted: float = 0.0
     """SampleRatio: the candidate's expected number of requests in all counted windows."""
     backtest: Annotated[GateBacktest | None, Field(exclude_if=operator.not_)] = None
+    doubt: Annotated[Concern | None, Field(exclude_if=operator.not_)] = None
+    """Why the verdict of the evidence is withheld. See `rollout.doubts`."""
 
     @property
     def rests_on_backtest(self) -> bool:
@@ -218,6 +220,8 @@ class GateState:
     @property
     def deciding(self) -> "GateState":
         """The state with the test and the evidence on which the gate's verdict rests."""
+        if self.doubt:
+            return replace(self, evidence=replace(self.evidence, verdict=Verdict.INCONCLUSIVE))
         if self.backtest is None or not self.rests_on_backtest:
             return self
         return replace(
@@ -469,7 +473,11 @@ class Status:
 
     def has_accepted(self, gate: str, *concerns: Concern) -> bool:
         """Return whether a user has accepted one of these concerns, by default any proven one."""
-        wanted = concerns or set(Concern) - {Concern.SUSPECTED, Concern.UNTRUSTED}
+        wanted = concerns or set(Concern) - {
+            Concern.SUSPECTED,
+            Concern.UNTRUSTED,
+            *READING_CONCERNS,
+        }
         return any(f"{gate}/{concern}" in self.accepted for concern in wanted)
 
     def get_objective(self, comparison: ModelComparison | None) -> ModelObjective | None:

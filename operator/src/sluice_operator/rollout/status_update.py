@@ -10,12 +10,14 @@ from sluice_core.message import Message
 from sluice_core.phase import Phase
 from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_judge.evidence import Evidence
+from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.table import count_missed_by_stable
 from sluice_judge.update import problem_of, update
 
 from sluice_operator.rollout.anchor_gates import is_anchored
 from sluice_operator.rollout.backtest import update_backtest
 from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.rollout.doubts import note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
@@ -61,7 +63,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         is_idle = status.is_following and not status.judged_revision
         status = status if is_idle and not has_news(old, new, window) else added
     status = replace(
-        apply_user_traffic(before, status, seen),
+        apply_user_traffic(before, note_shared_failures(spec, status, seen), seen),
         stable_away=_is_stable_down(status, seen),
         stable_silent_since=_silent_since(status, seen),
         unready_since=_unready_since(status, seen),
@@ -169,9 +171,11 @@ def _count_window(
 ) -> GateState:
     """Return the gate's state with the window added."""
     before, now = _apply_backtest(state), seen.now.timestamp() if counts_days else None
+    evidence = update(state.test, before, window, earlier_loss, seen.rules, now=now)
     return GateState(
         test=state.test,
-        evidence=update(state.test, before, window, earlier_loss, seen.rules, now=now),
+        evidence=evidence,
+        doubt=Concern(window.doubt) if window.doubt and evidence.verdict is Verdict.SAFE else None,
         cursor=window.cursor,
         seen_at=seen.now,
         coverage=_add_coverage(state.coverage, window.coverage),

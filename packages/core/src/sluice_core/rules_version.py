@@ -10,5 +10,6 @@ UNIT_RULES = 2
 HOLD_RULES = 3
 """One guard checks every result against the holds. See `rollout/before_holds.py`."""
 SERVER_RULES = 4
-"""A replaced model behind a URL gets no traffic, and a change of `otherPaths` needs no steps."""
+"""A replaced model behind a URL gets no traffic, a change of `otherPaths` needs no steps, and
+failures that two servers share cause no rollback."""
 CURRENT_RULES = SERVER_RULES

@@ -312,6 +312,8 @@ class GateQuery:
         default=None, repr=False
     )
     """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
+    checks_stable: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
+    """`predictions` or `scores`, if the source must test those of stable against the labels."""
 
     def no_data(self, error: str, *, away: bool = False, idle: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""
@@ -447,6 +449,8 @@ class Window:
     """The result of a query with `GateQuery.tally`."""
     unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
     """Paired gates: why the labels that arrive have no pair, if the source knows."""
+    doubt: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """The concern that `GateQuery.checks_stable` has raised, if any."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0

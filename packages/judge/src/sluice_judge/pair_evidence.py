@@ -31,12 +31,21 @@ class Concern(StrEnum):
     """The candidate cannot be compared with the best earlier model."""
     UNTRUSTED = "Untrusted"
     """A backtest without a trusted author reports one of the findings above."""
+    CONSTANT_STABLE = "ConstantStable"
+    """A server's recorded predictions never vary, so Safe is withheld."""
+    STABLE_AT_CHANCE = "StableAtChance"
+    """A server's recorded predictions are no better than chance, so Safe is withheld."""
+    SHARED_FAILURES = "SharedFailures"
+    """Both servers exceed a limit on errors alike, so Harm is withheld."""
     WITHDRAWN = "Withdrawn"
     """Later or corrected labels have removed the proof of safety."""
     SUSPECTED = "Suspected"
     """The results point to harm or a trade-off, but do not prove it yet."""
 
 
+READING_CONCERNS = (Concern.CONSTANT_STABLE, Concern.STABLE_AT_CHANCE)
+"""Accepting one of these confirms the setup. It concedes nothing about the candidate."""
+_ASK = "accept this only if the response fields and the labels are right"
 FINDINGS = {
     Concern.HARM: "proved that the candidate is worse by its metric",
     Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
@@ -46,6 +55,9 @@ FINDINGS = {
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
     Concern.NO_ANCHOR: "cannot compare the candidate with the best earlier model",
     Concern.UNTRUSTED: "has a finding from an untrusted backtest",
+    Concern.CONSTANT_STABLE: f"gives no verdict, because stable always predicts the same; {_ASK}",
+    Concern.STABLE_AT_CHANCE: f"gives no verdict, because stable is no better than chance; {_ASK}",
+    Concern.SHARED_FAILURES: "found that stable fails as often as the candidate, above the limit",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
     Concern.SUSPECTED: "suspects harm or a trade-off, and needs more data",
 }

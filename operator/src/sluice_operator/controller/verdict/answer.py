@@ -16,6 +16,7 @@ from sluice_kube.resources import Object
 
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.stage_claims import Standing, judge_attempt
+from sluice_operator.rollout.doubts import is_confirmation
 from sluice_operator.rollout.status import Attempt, Status
 
 _HARM_CODES = frozenset({"GateHarm", "RejectsRequests"})
@@ -121,8 +122,9 @@ def _judge_promotion(status: Status, attempt: Attempt, record: RunStatus, baseli
         return mismatch
     if (late := status.follow_up) and late.overturned:
         return Answer("Overturned", late.overturned, "Harm" if late.harm_proven else "Pending")
-    if claim["result"] is not StageOutcome.PASSED or status.accepted:
-        cause = claim["cause"] or f"a user accepted {', '.join(status.accepted)}"
+    conceded = [one for one in status.accepted if not is_confirmation(one)]
+    if claim["result"] is not StageOutcome.PASSED or conceded:
+        cause = claim["cause"] or f"a user accepted {', '.join(conceded)}"
         return Answer("Unproven", f"The attempt ended without a proof: {cause}")
     if status.phase is Phase.BAKING:
         return Answer("InProgress", status.message)

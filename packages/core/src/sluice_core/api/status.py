@@ -303,7 +303,8 @@ class GateStatus(StatusModel):
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `NoAnchor`, `PeriodLoss`,
-    `Untrusted`, `Withdrawn` or `Suspected`."""
+    `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`, `Withdrawn` or
+    `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)

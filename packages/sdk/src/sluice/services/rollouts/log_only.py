@@ -73,6 +73,6 @@ def advise_on_logs(view: RolloutView) -> str:
         return "keep this version from your clients, and apply a fixed one"
     if view["phase"] == RECOMMENDED:
         return f"serve {view['modelNames'][view['stable']]} to all clients, and keep logging"
-    if find_condition(view, "Ready").get("reason") in {"NoLogs", "Incomplete"}:
+    if find_condition(view, "Ready").get("reason") in {"NoLogs", "Incomplete", "UnequalSplit"}:
         return "log the missing predictions with `client.log`"
     return "" if find_condition(view, "Ready").get("status") else "fix the problem above"

@@ -88,6 +88,9 @@ CONCERNS: Final[dict[str, str]] = {
     Concern.NO_ANCHOR: "it cannot be compared with the best earlier model",
     Concern.CUMULATIVE_LOSS: "this and earlier releases together exceed the margin",
     Concern.UNTRUSTED: "an untrusted backtest reports harm or a trade-off",
+    Concern.CONSTANT_STABLE: "stable never varies, so check the response fields and the labels",
+    Concern.STABLE_AT_CHANCE: "stable is at chance, so check the response fields and the labels",
+    Concern.SHARED_FAILURES: "stable fails as often",
     Concern.WITHDRAWN: "later or corrected labels removed the proof",
     Concern.SUSPECTED: "harm or a trade-off is suspected",
 }

@@ -22,6 +22,9 @@ _CONCERNS: Mapping[str, str] = {
     Concern.NO_ANCHOR: "No anchor",
     Concern.CUMULATIVE_LOSS: "Cumulative loss",
     Concern.UNTRUSTED: "Untrusted finding",
+    Concern.CONSTANT_STABLE: "Stable is constant",
+    Concern.STABLE_AT_CHANCE: "Stable is at chance",
+    Concern.SHARED_FAILURES: "Both versions fail",
     Concern.WITHDRAWN: "No longer Safe",
     Concern.SUSPECTED: "Harm suspected",
 }

@@ -1,0 +1,80 @@
+"""Withholds verdicts on a user's own servers that would not be about the candidate.
+
+Sluice knows a package's outputs, but it only has a description of a server's. If that or the labels
+are wrong, both versions look alike. If the requests are at fault, both fail alike.
+"""
+
+from dataclasses import replace
+from math import sqrt
+
+from sluice_core.api.metric import LABEL_METRICS
+from sluice_core.api.server import ServerGoal
+from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec
+from sluice_core.rules_version import SERVER_RULES
+from sluice_core.types import Arm, Observation, Verdict
+from sluice_judge.pair_evidence import READING_CONCERNS, Concern
+
+from sluice_operator.rollout.status import Status
+
+MIN_SHARED_FAILURES = 3
+MAX_FAILURE_RATIO, MAX_DEVIATIONS = 1.25, 3.0
+"""The candidate's failures are its own beyond this multiple of stable's rate, plus noise."""
+_SCORE_METRICS = frozenset(
+    {Metric.BRIER_SCORE, Metric.LOG_LOSS, Metric.RANKING, Metric.TOP_PRECISION}
+)
+
+
+def choose_stable_check(spec: Spec, status: Status, gate: Gate) -> str:
+    """Return `GateQuery.checks_stable`. One confirmation applies to all gates."""
+    is_compared = gate.metric in LABEL_METRICS and gate.comparison is not Comparison.ABSOLUTE
+    is_due = status.on_trial and not status.going_back and gate.role is not GateRole.OBSERVE
+    if not (is_compared and is_due and status.stable and status.stable.server):
+        return ""
+    if any(map(is_confirmation, status.accepted)):
+        return ""
+    is_scorer = spec.model.objective and spec.model.objective.goal is ServerGoal.SCORE
+    own = (one.metric for one in spec.gates if one.role is GateRole.OBJECTIVE or one is gate)
+    return "predictions" if _SCORE_METRICS.isdisjoint(own) and not is_scorer else "scores"
+
+
+def is_confirmation(accepted: str) -> bool:
+    """Return whether an entry of `Status.accepted` confirms the fields and the labels."""
+    return accepted.rpartition("/")[2] in READING_CONCERNS
+
+
+def confirm_reading(status: Status) -> Status:
+    """Release the withheld Safe verdicts, if a user has confirmed the fields and the labels."""
+    if not any(map(is_confirmation, status.accepted)):
+        return status
+    gates = {
+        name: replace(one, doubt=None) if one.doubt in READING_CONCERNS else one
+        for name, one in status.gates.items()
+    }
+    return replace(status, gates=gates)
+
+
+def note_shared_failures(spec: Spec, status: Status, seen: Observation) -> Status:
+    """Withhold the Harm of each limit on errors that stable exceeds as much."""
+    judged = status.judged_revision
+    if seen.rules < SERVER_RULES or not (judged and judged.server):
+        return status
+    states = {
+        gate: status.gates[gate.name]
+        for gate in spec.gates
+        if gate.metric is Metric.ERROR_RATE and gate.name in status.gates
+    }
+    arms = (one.evidence.stable for one in states.values())
+    stable = max(arms, key=lambda one: one.total, default=Arm(total=0, bad=0))
+    gates = dict(status.gates)
+    for gate, state in states.items():
+        if gate.comparison is Comparison.ABSOLUTE and state.evidence.verdict is Verdict.HARM:
+            is_shared = _are_shared(stable, state.evidence.candidate, state.test.margin)
+            gates[gate.name] = replace(state, doubt=Concern.SHARED_FAILURES if is_shared else None)
+    return replace(status, gates=gates)
+
+
+def _are_shared(stable: Arm, candidate: Arm, limit: float) -> bool:
+    if stable.bad < MIN_SHARED_FAILURES or stable.bad <= limit * stable.total:
+        return False
+    expected = candidate.total * stable.bad / stable.total
+    return candidate.bad <= MAX_FAILURE_RATIO * expected + MAX_DEVIATIONS * sqrt(expected)
