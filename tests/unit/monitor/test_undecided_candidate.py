@@ -82,3 +82,30 @@ def test_a_run_that_reproduces_the_candidate_shares_its_verdict() -> None:
     world.end_training(version=2)
     supersede(world)
     assert world.story == ["Drift Superseded"] * 2
+
+
+def find_decay(world: RetrainingWorld, signal: str = "Decay") -> None:
+    world.open_incident(signal)
+    status = world.incident.status.model_copy(update={"opened_at": world.now})
+    world.incident = world.incident.model_copy(update={"status": status})
+    world.advance()
+
+
+def test_decay_replaces_a_shadow_that_was_trained_long_before_it_only_once() -> None:
+    world = shadow_for_a_week(None)
+    find_decay(world)
+    world.end_training(version=3)
+    supersede(world)
+    world.change(data="newer")
+    world.advance(days=60)
+    assert world.story == ["Drift Superseded", "Decay Succeeded"]
+
+
+@pytest.mark.parametrize(
+    ("phase", "signal"), [("Progressing", "Decay"), ("Shadowing", "InputDrift")]
+)
+def test_a_canary_is_not_replaced_and_neither_is_a_shadow_after_drift(phase, signal) -> None:
+    world = shadow_for_a_week(None)
+    world.set_status(phase=phase)
+    find_decay(world, signal)
+    assert world.story == ["Drift Succeeded"]

@@ -241,7 +241,9 @@ def _report_alarms(alarms: list[_Result], decay: Finding) -> Finding:
     own = [one for one in alarms if not one.test.anchor]
     worst = sorted(own or alarms, key=lambda one: -one.change)[:MAX_DESCRIBED]
     message = " ".join(f"{one.said}." for one in worst)
-    if decay.alarm or decay.is_suspected:
+    if decay.alarm and not own:  # a stricter baseline of an earlier revision adds nothing
+        message = decay.message
+    elif decay.alarm or decay.is_suspected:
         message = f"{decay.message} {message}" if decay.alarm else f"{message} {decay.message}"
     elif not own:
         message = f"Quality has declined across revisions. {message}"

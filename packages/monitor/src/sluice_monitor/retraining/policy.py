@@ -13,18 +13,25 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.retraining import Retraining, Trigger
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
-from sluice_core.phase import Outcome
+from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_time
 from sluice_pipelines.kubeflow.cron import find_next_time
 
 from sluice_monitor.retraining.runs import ACTIVE_STATES, Run
-from sluice_monitor.retraining.verdict import UNPROVEN, has_undecided_model, is_replaceable
+from sluice_monitor.retraining.verdict import (
+    UNPROVEN,
+    find_version,
+    has_undecided_model,
+    is_replaceable,
+)
 
 LONGEST_PAUSE: Final = timedelta(days=7)
 """The maximum backoff, unless `minInterval` is longer."""
 UNPROVEN_LIMIT: Final = timedelta(days=30)
 """How long automatic runs leave an Unproven candidate to collect labels. Unlike an Inconclusive
 one, it has not used up a `maxDuration`."""
+OUTDATED_AFTER: Final = timedelta(days=7)
+"""A shadow that was trained this long before a decay was found may be replaced."""
 MAX_INTERRUPTIONS: Final = 3
 """The number of interrupted runs after which the same inputs are not retried."""
 KEPT_SKIPPED: Final = 5
@@ -84,9 +91,26 @@ def find_deployment_wait(seen: Observation) -> str:
         return "spec.retraining.suspend is set"
     if seen.rollout.observed_generation < seen.generation:
         return "the operator has not processed the deployment's latest spec yet"
-    if not is_replaceable(seen.rollout):
+    if not (is_replaceable(seen.rollout) or _find_outdated_run(seen)):
         return "a rollout is in progress"
     return ""
+
+
+def _find_outdated_run(seen: Observation) -> Run | None:
+    """Return the run whose model is still a shadow, although it predates the proof of a decay.
+
+    With late labels, a shadow can take months. It would then pass on predictions from before the
+    decay, and close the incident without having learned the change.
+    """
+    if seen.rollout.phase != Phase.SHADOWING or find_alarm(seen) is not Cause.DECAY:
+        return None
+    assert seen.incident is not None
+    status, candidate = seen.incident.status, find_version(seen.rollout, seen.rollout.candidate)
+    alarms = (one.at for one in status.timeline if one.reason in _SIGNALS[Trigger.DECAY])
+    found_at = next(alarms, status.opened_at)
+    run = next((run for run in reversed(seen.started) if run.status.model == candidate), None)
+    trained_at = run.status.started_at if run else None
+    return run if found_at and trained_at and found_at - trained_at >= OUTDATED_AFTER else None
 
 
 def _find_other_run(seen: Observation, run: Run | None) -> str:
@@ -94,6 +118,7 @@ def _find_other_run(seen: Observation, run: Run | None) -> str:
         if other.status.state in ACTIVE_STATES and (run is None or other.name != run.name):
             return f"run {other.name} is training"
         is_open = other.status.state is TrainingState.SUCCEEDED and not other.status.verdict
+        is_open = is_open and other is not _find_outdated_run(seen)
         if is_open and not has_undecided_model(other.status, seen.rollout):
             return f"the rollout of {other.status.model} from run {other.name} has not ended"
     return ""
