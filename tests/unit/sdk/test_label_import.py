@@ -15,6 +15,7 @@ from sluice_ledger.errors import StoreError
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
+from support.file_size_limit import limit_file_size
 from support.ledger.rows import answered
 from typer.testing import CliRunner
 
@@ -250,3 +251,11 @@ def test_rows_name_their_deployment_or_get_the_default(site):
     )
     assert site.labels == {0: 1}
     assert site.ledger.arm_outcomes("other", "other-a", 0).wrong == 1
+
+
+def test_a_full_disk_fails_the_import_and_the_next_run_loses_nothing(site):
+    site.add(*((f"r{n}", 1, n) for n in range(40)))
+    with limit_file_size(0), pytest.raises(sluice.SluiceError) as caught:
+        site.load()
+    assert "disk" in str(caught.value)
+    assert (site.load(), len(site.labels)) == (Submission(new=40), 40)
