@@ -104,6 +104,7 @@ class Controller:
         notifier: Notifier | None = None,
         on_run: RunListener = ignore_run,
         open_ledger: OpenLedger | None = None,
+        intervals: PollIntervals = POLL_INTERVALS,
     ) -> None:
         """`tell` receives every event, and is retried if it raises. `clock` must be monotonic."""
         self.tell = tell
@@ -150,7 +151,7 @@ class Controller:
             ledger_state=lambda _key: _read_ledger_state(home),
             gateway=gateway.apply if gateway else lambda *_: (),
         )
-        self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
+        self._reconciler = Reconciler(dependencies, intervals)
         self._recorder = RunRecorder(
             home.objects, store, self._reconciler.state, announce=self._announce
         )

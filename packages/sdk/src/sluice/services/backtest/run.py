@@ -71,6 +71,7 @@ class Place:
     registry: str
     ledger: Ledger
     actor: str
+    now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
 
 def run_backtest(
@@ -91,7 +92,7 @@ def run_backtest(
             status=parse_status(place.body),
             stable=Revision(name="stable", uri=old.uri, digest=old.digest),
             candidate=Revision(name="candidate", uri=new.uri, digest=new.digest),
-            now=datetime.now(UTC),
+            now=place.now,
             is_governed="governance" in place.body["status"],
             namespace=namespace_of(place.body),
         ).complete(_compare(place.spec, stable, candidate))
