@@ -5,6 +5,7 @@ import re
 
 import pytest
 from sluice.services.installation.target import Target
+from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.log_only import describe_logs
 from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
@@ -46,11 +47,28 @@ def test_the_summary_leaves_the_cause_of_a_rejection_to_the_gates(tmp_path):
         status = site.shadow(0.2)
         view = build_view(body := site.home.rollouts.find("fraud"))
 
-    title, cause, logs = describe_logs(view, status["code"])[1]
+    title, cause, logs = describe_logs(view, read_wait(status), status["code"])[1]
 
     assert title.endswith("2 is not recommended.")
     assert cause == f"{status['history'][-1]['cause']}."
     assert summarize_rollout(Snapshot(body=body, view=view)).outcome == [title, logs]
+
+
+def test_a_hold_leads_the_status_of_an_evaluation(tmp_path):
+    with open_site(tmp_path / ".sluice") as site:
+        site.apply()
+        site.shadow(0.2)
+        body = site.home.rollouts.find("fraud")
+    hold = {"key": "1/pause", "kind": "ManualPause", "blocking": True, "needsUser": True}
+    body["status"] |= {
+        "phase": "Paused",
+        "pause": {"phase": "Shadowing", "reason": "Manual"},
+        "candidate": body["status"]["history"][-1]["revision"],
+        "holds": [hold | {"message": "Pause by ann"}],
+    }
+    summary = summarize_rollout(Snapshot(body=body, view=build_view(body)))
+    assert summary.outcome[0].endswith("2 was paused by a user.")
+    assert summary.action.words == ("rollout", "resume", "fraud")
 
 
 @pytest.mark.parametrize(

@@ -5,15 +5,19 @@ from datetime import UTC, datetime, timedelta
 from io import StringIO
 
 import pytest
+from rich.console import Console
 from sluice.services.installation.target import Target
 from sluice.services.messages.wrapping import wrap_command
-from sluice.services.rollouts.gate_line import describe_gate, describe_timeout
+from sluice.services.rollouts.countdown import Countdown
+from sluice.services.rollouts.gate_line import describe_gate
+from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.progress_log import ProgressLog
 from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
 from sluice.services.rollouts.view import build_view
 from sluice_cli import output, rollouts
 from sluice_cli.rollout_summary import render_summary
+from sluice_cli.rollout_view import render_rollout
 from sluice_core.phase import Phase
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
@@ -52,10 +56,10 @@ def set_condition(body, kind, status, reason, message):
 @pytest.mark.parametrize(
     ("wait", "text"),
     [
-        ({"samples": 81, "progress": 1}, "81 of 100 requests in this step; about 19 s to go"),
-        ({"samples": 81, "progress": 0}, "81 of 100 requests in this step; 19 s or more"),
-        ({"samples": 400, "progress": 0.5}, "than 400 requests in this step; about 81 s to go"),
-        ({"samples": 400, "progress": 0}, "no time estimate yet"),
+        ({"samples": 81, "neededSamples": 100}, "81 of 100 requests in this step"),
+        ({"samples": 62, "neededSamples": 223}, "62 of about 230 requests in this step"),
+        ({"samples": 81}, "81 of at least 100 requests in this step"),
+        ({"samples": 400}, "needs more than 400 requests in this step"),
         ({"samples": 0, "progress": 0}, "no requests in this step yet"),
         ({"samples": 81, "code": "DominantUser"}, "one user sends"),
     ],
@@ -65,8 +69,9 @@ def test_a_waiting_gate_shows_what_is_missing_apart_from_the_timeout(wait, text)
     gate["wait"] = {"minSamples": 100, "timeoutSeconds": 1800} | wait
     step = {"since": (NOW - timedelta(seconds=81)).isoformat()}
     status = {"phase": "Progressing", "code": "WaitingForGates", "step": step, "gates": [gate]}
+    status |= {"candidate": {"name": "b"}, "message": ""}
     assert text in describe_gate(gate, status, NOW).text
-    assert "times out in 29 min" in describe_timeout(status, NOW)
+    assert "times out in 29 min" in Countdown(read_wait(status), NOW).describe_timeout()
 
 
 @pytest.mark.parametrize(("seconds", "has_remedy"), [(5, False), (60, True)])
@@ -89,6 +94,15 @@ def test_a_rollback_has_a_plain_cause_and_statistics_only_on_request(laptop):
     assert "e-value" not in shown
     assert "e-value" in run(laptop, "get", NAME, "--verbose")
     assert "e-value" in run(laptop, "get", NAME, "-o", "json")
+
+
+def test_the_full_view_does_not_call_an_awaited_gate_safe(body):
+    body["status"]["gates"][0] |= {"verdict": "Safe", "message": "needs more"}
+    body["status"]["holds"][0] |= {"kind": "Analysis", "subjects": ["errors"]}
+    screen = Console(width=200)
+    with screen.capture() as shown:
+        screen.print(render_rollout(build_view(body)))
+    assert "Waiting  needs more" in shown.get()
 
 
 def test_a_revert_hides_the_gates_of_the_old_candidate(laptop):

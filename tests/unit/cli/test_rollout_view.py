@@ -32,7 +32,7 @@ def shown(laptop):
 def test_a_canary_is_shown_with_all_existing_json_keys(laptop):
     laptop.wants("v2").until(Phase.PROGRESSING).run(2)
     seen = shown(laptop)
-    assert tuple(seen) == (*KEYS, "outage", "modelNames", "holds")
+    assert tuple(seen) == (*KEYS, "outage", "modelNames", "holds", "forecast")
     assert (seen["phase"], seen["stable"], seen["candidate"]) == ("Progressing", V1, V2)
     assert seen["models"] == {V1: "models:/churn/v1", V2: "models:/churn/v2"}
     assert seen["observed"] == {"weights": {V1: 80, V2: 20}, "mirror": {}}

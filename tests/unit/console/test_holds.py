@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 import sluice
+from sluice._rollout_results import build_status
 from sluice.services.installation.target import Target
+from sluice.services.overview.attention import Inspection
 from sluice.services.rollouts.actions import request_action
 from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
@@ -17,6 +19,7 @@ from sluice_operator.laptop.lock import hold_lock
 from support.cli.terminal import Screen
 from support.console.client import Html, open_console
 from support.console.rollouts import ADDRESS, ERRORS, find_links, reconcile_in_background, start
+from support.console.situations import wait_for_approval
 from support.local.paired import DETECTION, STEPS, build_pairs, start_shadow, use_pairs
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, revision_name
 from typer.testing import CliRunner
@@ -192,6 +195,40 @@ def test_the_statuses_of_earlier_and_later_operators_have_advice(waiting):
     hold = {"key": "a", "kind": "Budget", "blocking": True, "message": "Spent", "remedy": "Pay"}
     summary = summarize([hold | {"currency": "EUR"}])
     assert (summary.outcome, summary.action.text) == (["churn/2 is held.", "Spent."], "pay")
+
+
+def test_the_headline_of_a_governed_model_follows_its_holds(tmp_path):
+    body = wait_for_approval(tmp_path / "site").home.rollouts.find(NAME)
+
+    def describe(holds):
+        changed = body | {"status": body["status"] | {"holds": holds}}
+        (finding,) = Inspection(changed).list_findings(is_running=False)
+        summary = summarize_rollout(Snapshot(body=changed, view=build_view(changed)))
+        return summary.outcome[0], finding.sentence
+
+    holds = body["status"]["holds"]
+    assert describe(holds) == describe([])
+    assert describe(holds)[0] == "churn/2 is waiting for approval."
+    rejected = describe([holds[0] | {"subjects": ["NoRejection"]}])
+    assert rejected == ("churn/2 was rejected by an approver.", "churn/2 was rejected.")
+
+
+def test_python_describes_holds_without_the_stored_message(waiting):
+    body = waiting.home.rollouts.find(NAME)
+    body["status"]["message"] = "Run `sluice rollout abort churn`"
+    message = build_status(build_view(body)).message
+    assert message.startswith("Step 2 (approval) waits for approval.")
+    assert "`client.rollout('churn').promote()`" in message
+    del body["status"]["holds"]
+    assert build_status(build_view(body)).message == "Run `client.rollout('churn').abort()`"
+
+
+def test_the_page_leads_with_the_chart_of_a_finding(tmp_path, console):
+    with hold_lock(start_shadow(tmp_path, build_pairs(threshold=0.3)).home):
+        page = console.read(ADDRESS)
+    assert page["picture"].startswith("Candidate against stable Gate quality")
+    assert all(one in page["picture"] for one in ("Estimate", "Bounds", "Margin"))
+    assert "relative to stable" not in page["gate-quality"]
 
 
 def test_a_promoted_model_has_no_inconclusive_verdict_in_the_overview(waiting, console):

@@ -32,7 +32,7 @@ def enter(name, folder):
 @pytest.mark.parametrize(
     ("name", "actions", "text"),
     [
-        ("waiting", [], "to go. No action is needed."),
+        ("waiting", [], "until the promotion. No action is needed."),
         ("stopped", ["Copy"], "To start it, run: sluice up"),
         ("approval", ["Approve"], "higher on accuracy"),
         ("outage", ["Copy"], "controller.log"),

@@ -165,6 +165,7 @@ def test_a_stopped_installation_serves_nothing_and_proves_nothing(fleet, tmp_pat
 def test_a_gate_that_has_counted_nothing_for_minutes_needs_a_person(fleet, tmp_path):
     body = deepcopy(fleet["ranking"])
     body["status"]["gates"][0]["samples"] = 0
+    del body["status"]["gates"][0]["arrivals"]  # as before 0.4
     with serve(tmp_path, [body]) as (console, _):
         assert "errors counted nothing so far" in console.read("/")["findings"]
 

@@ -55,7 +55,7 @@ def test_an_accepted_trade_off_is_promoted_and_explained(tmp_path):
         assert "Trade-off" in run(laptop, "get")
         status = open_rollout(laptop).status()
         assert status.gates[0].concern == "FlagsMoved"
-        assert ".accept()" in status.message
+        assert all(one in status.message for one in ("changes recall from", ".accept()"))
     with reconcile_in_background(laptop):
         assert json.loads(run(laptop, "accept", "-m", "ok", "-o", "json"))["state"] == "done"
     rollout = open_rollout(laptop.until(Phase.HEALTHY, 30).run(2))

@@ -40,10 +40,11 @@ def record(labelled, **more):
         (record(5000, withheld=("age",)), "Backtest Review"),
         (record(5000) | {"backtest": UNDECIDED}, "Review Backtest"),
         ({"backtest": UNDECIDED | {"verdict": "Safe"}}, "Review"),
-        ({"gates": [GATE | {"wait": WAIT | {"samples": 1000}}]}, "Wait"),
+        ({"forecast": {"stepEndsAt": (NOW + timedelta(hours=1)).isoformat()}}, "Wait"),
+        ({"forecast": {"stepEndsAt": (NOW + timedelta(days=1)).isoformat()}}, "Backtest Review"),
         ({"gates": [GATE | {"review": {"rows": "Random", "remaining": 2000}}]}, "Backtest"),
         ({"gates": [REVIEWED, GATE | {"name": "quality-vs-anchor"}]}, "Backtest Review"),
-        ({"gates": [REVIEWED, {"wait": {"code": "NoRequests"}}]}, "Batch"),
+        ({"gates": [REVIEWED, {"name": "slo", "wait": {"code": "NoRequests"}}]}, "Batch"),
         ({"gates": [GATE | {"wait": WAIT | {"code": "LivePairs"}}]}, ""),
         ({"traffic": {"mirrorPercent": 0}}, ""),
         ({"code": "TradeOff"}, ""),
@@ -52,6 +53,7 @@ def record(labelled, **more):
 def test_a_status_recommends_only_the_routes_that_can_decide(changes, routes):
     status = {
         "code": "WaitingForGates",
+        "message": "",
         "candidate": {"name": "m-2"},
         "step": {"since": (NOW - timedelta(hours=1)).isoformat()},
         "traffic": {"mirrorPercent": 100},

@@ -4162,6 +4162,22 @@ spec:
                       type: string
                       maxLength: 512
                 maxItems: 256
+              forecast:
+                description: Absent while the rollout waits for anything but time and data that arrives.
+                type: object
+                properties:
+                  stepEndsAt:
+                    description: When the condition of the current step is met.
+                    type: string
+                    format: date-time
+                  promotionAt:
+                    description: When the last step ends.
+                    type: string
+                    format: date-time
+                  isEarliest:
+                    description: Whether it may take much longer, because a step needs a user or an unknown
+                      amount of data.
+                    type: boolean
               waivers:
                 description: The holds that were approved, accepted or skipped in the latest attempt.
                 type: array
@@ -4651,6 +4667,15 @@ spec:
                           description: The fewest samples for a Safe verdict.
                           type: integer
                           minimum: 0
+                        neededSamples:
+                          description: About how many samples this step needs, if the results so far allow
+                            an estimate.
+                          type: integer
+                          minimum: 0
+                        silentSince:
+                          description: When the samples stopped, if they are long overdue.
+                          type: string
+                          format: date-time
                         progress:
                           description: The part of the evidence for safety that this step has collected,
                             from 0 to 1. Absent if it allows no estimate of the remaining time.
@@ -4669,6 +4694,31 @@ spec:
                             LivePairs, DominantUser or LabelMismatch.'
                           type: string
                           maxLength: 128
+                    arrivals:
+                      description: Present if the current or a later step waits for the gate.
+                      type: object
+                      properties:
+                        samples:
+                          description: Samples in the attempt.
+                          type: integer
+                          minimum: 0
+                        firstAt:
+                          description: When the count first grew.
+                          type: string
+                          format: date-time
+                        lastAt:
+                          description: When it last grew, or when the measurement began.
+                          type: string
+                          format: date-time
+                        rate:
+                          description: Recent samples per second, scaled to all traffic.
+                          type: number
+                        window:
+                          description: The seconds that the rate covers.
+                          type: number
+                        longestGap:
+                          description: The longest recent time without a sample, in seconds.
+                          type: number
                     review:
                       description: Present if the gate requests reviews, rests on them, or needs no labels.
                       type: object

@@ -26,6 +26,7 @@ from sluice_kube.resources import Object
 
 from sluice_operator.controller import log_status
 from sluice_operator.controller.clearance_status import format_waiting_change
+from sluice_operator.controller.forecast import Forecaster
 from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.recording import count_recorded_labels
@@ -139,9 +140,11 @@ class StatusView:
         if (waiting := self._held_fields) and not self.stall.reason:
             message = format_message(f"{message}; {format_waiting_change(waiting)}")
         gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
+        before, gates = body.get("status") or {}, add_waits(spec, status, gates, seen.now)
+        forecaster = Forecaster(spec=spec, status=status, gates=gates, before=before, now=seen.now)
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
-            generation = (body.get("status") or {}).get("observedGeneration", 0)
+            generation = before.get("observedGeneration", 0)
         shown = {
             "observedGeneration": generation,
             "phase": phase_shown(status, seen.serving),
@@ -161,7 +164,8 @@ class StatusView:
             "step": _step(spec, status),
             "traffic": _traffic(status, seen),
             "serving": _serving(status, seen.serving) or None,
-            "holds": [_compact(one) for one in status.holds] or None,
+            "holds": [_compact(one) for one in forecaster.list_holds()] or None,
+            "forecast": forecaster.estimate(),
             "waivers": [_compact(one) for one in status.waivers] or None,
             "progress": status.progress and _compact(status.progress),
             "manualPause": status.manual_pause and _compact(status.manual_pause),
@@ -184,8 +188,7 @@ class StatusView:
             "rejected": list(status.rejected) or None,
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
-            "gates": add_waits(spec, status, gates, seen.now)
-            or (body.get("status") or {}).get("gates"),
+            "gates": forecaster.list_gates() or before.get("gates"),
             "backtest": self._show_backtest(body),
             "backtestGates": json.dumps([gate.to_dict() for gate in spec.gates])
             if get_code(status.message) == WAITING and spec.starts_backtests

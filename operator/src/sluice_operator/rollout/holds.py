@@ -163,7 +163,10 @@ def _list_readiness(spec: Spec, status: Status, seen: Observation) -> Iterator[H
     key, comparison = build_key(status, "ready"), seen.comparison
     is_checked = not (status.going_back or is_correction(status, seen))
     if status.candidate.name not in seen.serving.ready or status.stable is None:
-        yield _hold(HoldKind.NOT_READY, key, "The model is not ready", "Wait for it to start")
+        texts = "The model is not ready", "Wait for it to start"
+        if spec.is_external:
+            texts = "The version has no logs yet", "Log its predictions"
+        yield _hold(HoldKind.NOT_READY, key, *texts)
     elif not _skips_steps(spec, status, seen) and (
         away := find_missing_sources(spec, seen.windows)
     ):

@@ -42,7 +42,8 @@ def render_summary(
     gates = [*_render_gates(shown, width), *wrap([folded])]
     for count in range(len(gates), -1, -1):
         more = f"and {len(gates) - count} more" if gates[count:] else ""
-        blocks = (head, [*gates[:count], *wrap([more, summary.timeout])], facts, action)
+        timers = wrap([more, summary.estimate, summary.timeout])
+        blocks = (head, [*gates[:count], *timers], facts, action)
         text = Text("\n\n").join(Text("\n").join(block) for block in blocks if block)
         if not height or text.plain.count("\n") < height:
             break

@@ -14,6 +14,7 @@ from sluice.services.rollouts.view import (
     describe_model,
     describe_overturned,
     get_desired_weight,
+    list_awaited_gates,
     list_notes,
     name_models,
 )
@@ -105,6 +106,8 @@ def _render_gates(view: RolloutView) -> RenderableType:
         table.add_column(column, style="bold" if column == "gate" else "")
     for gate in view["gates"]:
         verdict = Text(gate["verdict"], _VERDICT_STYLES[gate["verdict"]])
+        if gate["verdict"] == "Safe" and gate["name"] in list_awaited_gates(view):
+            verdict = Text("Waiting", "cyan")
         if concern := describe_concern(gate, view.get("accepted", ())):
             verdict = Text() if gate["verdict"] == "Safe" else verdict.append("\n")
             verdict.append(concern, style="yellow")

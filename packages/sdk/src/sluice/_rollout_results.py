@@ -9,7 +9,7 @@ from typing import Any
 from typing_extensions import override
 
 from sluice._display import format_card, format_table
-from sluice.services.messages.python_wording import render_stored
+from sluice.services.messages.python_wording import render, render_stored
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,6 +75,8 @@ class RolloutStatus:
         base_url: The URL for the clients of your own server, or None for a package. In a cluster,
             it is a path on the gateway.
         holds: Every reason why the candidate cannot advance, the most pressing first.
+        promotion_at: When the candidate is expected to be promoted at the recent rate of data, or
+            None if that is unknown.
     """
 
     name: str
@@ -90,6 +92,7 @@ class RolloutStatus:
     routes: tuple[str, ...] = field(default=(), repr=False)
     base_url: str | None = field(default=None, repr=False)
     holds: tuple[Hold, ...] = field(default=(), repr=False)
+    promotion_at: datetime | None = field(default=None, repr=False, compare=False)
 
     def _repr_html_(self) -> str:
         fields = {"phase": self.phase, "message": self.message, "stable": self.stable or "none"}
@@ -112,14 +115,18 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     """Convert the view of a deployment."""
     from sluice_base.masking import hide_passwords
 
+    from sluice.services.rollouts.python_advice import describe_holds
     from sluice.services.rollouts.routes import format_route
     from sluice.services.rollouts.view import describe_overturned, name_models
 
     uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
+    forecast = view.get("forecast") or {"isEarliest": True}
+    is_expected = not (forecast.get("isEarliest") or view["phase"] in {"Pending", "Stopped"})
     return RolloutStatus(
         name=view["name"],
         phase=view["phase"],
-        message=render_stored(name_models(dict(view), view["message"])),
+        message=describe_holds(dict(view))
+        or render_stored(name_models(dict(view), view["message"])),
         stable=uris.get(view["stable"]),
         candidate=uris.get(view["candidate"]),
         weight=view["weight"],
@@ -145,10 +152,11 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
             )
             for one in view.get("holds", ())
         ),
+        promotion_at=datetime.fromisoformat(forecast["promotionAt"]) if is_expected else None,
         details=view,
         base_url=view.get("baseUrl"),
         backtest=render_stored(view["backtest"]["message"]) if "backtest" in view else None,
-        routes=tuple(render_stored(format_route(one)) for one in view.get("routes", ())),
+        routes=tuple(render(format_route(one)) for one in view.get("routes", ())),
         overturned=render_stored(describe_overturned(dict(view))) or None,
     )
 

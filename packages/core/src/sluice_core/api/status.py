@@ -222,6 +222,10 @@ class GateWait(StatusModel):
     """Samples that count towards a Safe verdict in this step."""
     min_samples: Count = 0
     """The fewest samples for a Safe verdict."""
+    needed_samples: Count = 0
+    """About how many samples this step needs, if the results so far allow an estimate."""
+    silent_since: Instant | None = None
+    """When the samples stopped, if they are long overdue."""
     progress: float | None = None
     """The part of the evidence for safety that this step has collected, from 0 to 1. Absent if it
     allows no estimate of the remaining time."""
@@ -232,6 +236,34 @@ class GateWait(StatusModel):
     code: Word = ""
     """A special need or obstacle: Users, Bursts, OtherGates, NoRequests,
     LivePairs, DominantUser or LabelMismatch."""
+
+
+class GateArrivals(StatusModel):
+    """How fast the samples of a gate arrive, as measured between status writes."""
+
+    samples: Count = 0
+    """Samples in the attempt."""
+    first_at: Instant | None = None
+    """When the count first grew."""
+    last_at: Instant | None = None
+    """When it last grew, or when the measurement began."""
+    rate: float = 0
+    """Recent samples per second, scaled to all traffic."""
+    window: float = 0
+    """The seconds that the rate covers."""
+    longest_gap: float = 0
+    """The longest recent time without a sample, in seconds."""
+
+
+class Forecast(StatusModel):
+    """When the rollout is expected to advance, at the recent rates of its gates."""
+
+    step_ends_at: Instant | None = None
+    """When the condition of the current step is met."""
+    promotion_at: Instant | None = None
+    """When the last step ends."""
+    is_earliest: bool = False
+    """Whether it may take much longer, because a step needs a user or an unknown amount of data."""
 
 
 class GateReview(StatusModel):
@@ -280,6 +312,8 @@ class GateStatus(StatusModel):
     """Why a Safe backtest does not make the gate Safe."""
     wait: GateWait | None = None
     """Present while the current step waits for the gate."""
+    arrivals: GateArrivals | None = None
+    """Present if the current or a later step waits for the gate."""
     review: GateReview | None = None
     """Present if the gate requests reviews, rests on them, or needs no labels."""
     lower: float | None = None
@@ -761,6 +795,8 @@ class ModelDeploymentStatus(StatusModel):
     """Summary of the gate verdicts, such as `2 safe, 1 open`."""
     holds: tuple[Hold, ...] = Field(default=(), max_length=MAX_HOLDS)
     """Every reason why the candidate cannot advance, the most pressing first."""
+    forecast: Forecast | None = None
+    """Absent while the rollout waits for anything but time and data that arrives."""
     waivers: tuple[Waiver, ...] = Field(default=(), max_length=MAX_HOLDS)
     """The holds that were approved, accepted or skipped in the latest attempt."""
     progress: Progress | None = None

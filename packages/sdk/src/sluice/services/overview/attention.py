@@ -1,6 +1,6 @@
 """Finds what needs a person in a deployment's status or in an incident."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import IntEnum
@@ -20,9 +20,11 @@ from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
 
 from sluice.services.monitor.summary import describe_client_harm
+from sluice.services.rollouts.countdown import Countdown
 from sluice.services.rollouts.endings import describe_exposure, describe_reason
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import read_wait
+from sluice.services.rollouts.phrases import TOO_SLOW
 from sluice.services.rollouts.status import is_up_to_date
 from sluice.services.rollouts.view import is_log_only
 from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired
@@ -187,6 +189,8 @@ class Inspection:
             yield self._report(Topic.NO_DATA, "The expected logs do not arrive.", logs)
         else:
             yield from self._check_waits()
+            if self._status.get("candidate") and not self._status.get("pause"):
+                yield from self._check_data()
 
     def _check_serving(self) -> Iterator[Finding]:
         status = self._status
@@ -253,22 +257,21 @@ class Inspection:
             yield self._find(topic, sentence, "", since, "stable approval")
         settings, trade_off = governance.get("settings") or {}, governance.get("tradeOff") or {}
         if waiting := self._get_waiting():
-            yield self._find_unmet(
-                name_revision(waiting["revision"]), governance, waiting.get("since")
-            )
+            unmet = read_wait(self._status).unmet
+            yield self._find_unmet(name_revision(waiting["revision"]), unmet, waiting.get("since"))
         elif fields := ", ".join(settings.get("waiting", ())):
             yield self._find_unmet(
-                f"A change to {fields} of {self._stable}", governance, settings.get("waitingSince")
+                f"A change to {fields} of {self._stable}",
+                _list_unmet(governance),
+                settings.get("waitingSince"),
             )
         elif trade_off.get("state") == "Waiting" and (pause := self._status.get("pause")):
             yield self._find_unmet(
-                f"The trade-off of {self._candidate}", trade_off, pause.get("since")
+                f"The trade-off of {self._candidate}", _list_unmet(trade_off), pause.get("since")
             )
 
-    def _find_unmet(self, subject: str, assessed: Object, since: str | None) -> Finding:
-        unmet = [one for one in assessed.get("requirements", ()) if not one["met"]]
-        names = {one["name"] for one in unmet}
-        other = [one for one in unmet if one["name"] not in APPROVAL_REQUIREMENTS - {NO_REJECTION}]
+    def _find_unmet(self, subject: str, unmet: Mapping[str, str], since: str | None) -> Finding:
+        names, approvals = set(unmet), APPROVAL_REQUIREMENTS - {NO_REJECTION}
         predicate = "is held by the governance policy"
         if NO_REJECTION in names:
             predicate = "was rejected"
@@ -277,7 +280,7 @@ class Inspection:
         elif names & APPROVAL_REQUIREMENTS:
             predicate = "waits for approval by a second person"
         sentence = f"{subject} {predicate}."
-        detail = "; ".join(f"{one['name']}: {one['message']}" for one in other)
+        detail = "; ".join(text for name, text in unmet.items() if name not in approvals)
         return self._find(Topic.APPROVAL, sentence, detail, since, "approval")
 
     def _check_waits(self) -> Iterator[Finding]:
@@ -292,7 +295,7 @@ class Inspection:
         elif wait.lead.needs_user and wait.lead.kind in _CONSENTS:
             predicate, screen = _CONSENTS[wait.lead.kind]
             yield self._find(Topic.APPROVAL, f"{subject} {predicate}.", "", since, screen)
-        elif wait.needs_user and not wait.is_routine and wait.lead.kind != HoldKind.CLEARANCE:
+        elif wait.needs_user and not (wait.is_routine or wait.is_stalled or wait.unmet):
             yield self._find(Topic.PAUSED, sentence, wait.lead.remedy, since)
 
     def _check_progress(self) -> Iterator[Finding]:
@@ -328,10 +331,24 @@ class Inspection:
             detail = f"To get a verdict, {stuck.remedy}."
             yield self._find(Topic.NO_DATA, sentence, detail, since)
             return
-        if status.get("code") != "WaitingForGates" or not _is_long_ago(since):
-            return
+        wait = read_wait(status)
+        countdown = Countdown(wait, datetime.now(UTC))
+        if wait.is_stalled:
+            stops = (one.get("wait", {}).get("silentSince", "") for one in gates)
+            detail, since = f"{wait.lead.message}. {wait.lead.remedy}.", max(stops, default=since)
+            yield self._find(Topic.NO_DATA, f"{subject} {wait.describe()}.", detail, since)
+        elif countdown.is_too_slow:
+            sentence = f"{subject} gets too little data for a verdict in time."
+            detail = f"{countdown.describe_estimate()} {TOO_SLOW}."
+            yield self._find(Topic.NO_DATA, sentence, detail, since)
+        elif wait.lead.kind == HoldKind.ANALYSIS and _is_long_ago(since):
+            yield from self._check_unmeasured(wait.lead.subjects, since)
+
+    def _check_unmeasured(self, awaited: Collection[str], since: str | None) -> Iterator[Finding]:
+        """An operator before 0.4 did not measure arrivals, and so reported no stall."""
+        subject = self._candidate or self._stable
+        gates = (one for one in self._status.get("gates", ()) if "arrivals" not in one)
         empty = (one for one in gates if one["verdict"] != Verdict.SAFE and not one["samples"])
-        awaited = {name for one in read_wait(status).holds if one.blocking for name in one.subjects}
         if names := [f"`{one['name']}`" for one in empty if one["name"] in awaited]:
             sentence = f"{subject} waits for data: {', '.join(names)} counted nothing so far."
             detail = "Gates need traffic, and a quality gate also needs labels."
@@ -342,6 +359,12 @@ class Inspection:
         for (kind, status), (topic, sentence) in _WARNINGS.items():
             if (one := self._get_condition(kind, status)) and one["reason"] != "NoStableRevision":
                 yield replace(self._report(topic, sentence, one), key=kind)
+
+
+def _list_unmet(assessed: Object) -> dict[str, str]:
+    """Return the unmet requirements of a change or a trade-off, in the form of `Wait.unmet`."""
+    unmet = (one for one in assessed.get("requirements", ()) if not one["met"])
+    return {one["name"]: f"{one['name']}: {one['message']}" for one in unmet}
 
 
 def _is_long_ago(moment: str | None) -> bool:

@@ -14,8 +14,9 @@ from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.gate_line import needs_labels, suspects_harm
 from sluice.services.rollouts.holds import Remedy, Wait
 from sluice.services.rollouts.log_only import advise_on_logs
+from sluice.services.rollouts.phrases import TOO_SLOW
 from sluice.services.rollouts.routes import count_unfinished_reviews
-from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED
+from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED, Snapshot
 from sluice.services.rollouts.view import (
     RolloutView,
     describe_held_change,
@@ -46,24 +47,25 @@ _DIAGNOSE: Final = Advice(text="To find the cause, run:", words=("doctor",))
 
 
 def choose_advice(
-    view: RolloutView,
-    status: Status,
-    wait: Wait,
-    tiles: Sequence[GateTile],
-    alerts: Sequence[Finding],
+    snapshot: Snapshot, status: Status, tiles: Sequence[GateTile], alerts: Sequence[Finding]
 ) -> Advice:
     """Return the main action. Harm to clients comes before the progress of a rollout."""
+    view, wait = snapshot.view, snapshot.wait
     if view["phase"] == STOPPED:
         return Advice(text="To start it, run:", words=("up",))
     if view["message"] == PENDING_MESSAGE:
         return Advice(text="If this lasts, run:", words=_DIAGNOSE.words)
-    if view.get("logOnly") and (advice := advise_on_logs(view)):
+    if view.get("logOnly") and (advice := advise_on_logs(view, wait)):
         return Advice(text=f"Next, {advice}.")
     if view["outage"] or view["error"] or status.phase is Phase.FAILED:
         return Advice() if status.phase is Phase.TERMINATING else _DIAGNOSE
     if status.follow_up and status.follow_up.overturned and not status.on_trial:
         return Advice(offer="undo")
-    usual = _require_approval(view, _advise_on_rollout(status, wait, tiles, is_calm=not alerts))
+    is_slow = snapshot.countdown.is_too_slow
+    usual = _advise_on_rollout(status, wait, tiles, is_calm=not (alerts or is_slow))
+    if is_slow and usual == Advice():
+        usual = Advice(text=f"{TOO_SLOW}.")
+    usual = _require_approval(view, usual)
     return Advice(link="incident") if any(one.topic is Topic.DEGRADED for one in alerts) else usual
 
 
@@ -77,7 +79,7 @@ def _require_approval(view: RolloutView, advice: Advice) -> Advice:
 def _advise_on_rollout(
     status: Status, wait: Wait, tiles: Sequence[GateTile], *, is_calm: bool
 ) -> Advice:
-    if status.waiting is not None:
+    if wait.unmet:
         return Advice(link="approval")
     if status.phase is Phase.ROLLED_BACK:
         text = "The rollback is complete. Fix the cause before you roll out again."

@@ -6,7 +6,6 @@ from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.holds import HoldKind
-from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.message import get_code
 from sluice_core.phase import DEGRADED, Phase
 from sluice_core.types import Revision
@@ -21,7 +20,7 @@ from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.holds import Wait
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
-from sluice.services.rollouts.status import PENDING_MESSAGE, UNATTENDED_TEXT, is_rejected
+from sluice.services.rollouts.status import PENDING_MESSAGE, UNATTENDED_TEXT
 from sluice.services.rollouts.view import (
     RolloutView,
     describe_held_change,
@@ -109,21 +108,18 @@ def describe_status(
         stalled = [c["message"] for c in view.get("conditions", ()) if _is_stalled(c)]
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
         return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
-    if view.get("logOnly"):
-        tone, (title, *details) = describe_logs(view, get_code(status.message))
+    if view.get("logOnly") and status.waiting is None:
+        tone, (title, *details) = describe_logs(view, wait, get_code(status.message))
         return Headline(tone, title, details)
     stable = _name(view, status.stable)
-    if (view["outage"] or view["phase"] == DEGRADED) and status.phase is not Phase.TERMINATING:
+    is_down = view["outage"] or (view["phase"] == DEGRADED and not view.get("logOnly"))
+    if is_down and status.phase is not Phase.TERMINATING:
         return Headline("bad", f"The stable model {stable} is not serving requests.", [message])
     if status.waiting is not None:
-        held = name_model(status.waiting.revision)
-        state = "is held by the governance policy"
-        if is_rejected(view):
-            state = "was rejected by an approver"
-        elif any(one["name"] in APPROVAL_REQUIREMENTS for one in view["governance"]["unmet"]):
-            state = "is waiting for approval"
-        unmet = [capitalize(one["message"]) for one in view["governance"]["unmet"]]
-        return Headline("warn", f"{held} {state}. {_describe_traffic(view, status)}", unmet)
+        held, state = name_model(status.waiting.revision), wait.describe_clearance()
+        unmet = [capitalize(text.removeprefix(f"{name}: ")) for name, text in wait.unmet.items()]
+        traffic = "" if view.get("logOnly") else _describe_traffic(view, status)
+        return Headline("warn", f"{held} {state}. {traffic}".rstrip(), unmet)
     if status.on_trial:
         return _describe_trial(view, status, wait, message, tiles)
     return _describe_other(view, status, describe_ending(record, tiles), tiles)
@@ -136,7 +132,7 @@ def _is_stalled(condition: dict[str, str]) -> bool:
 def _describe_trial(
     view: RolloutView, status: Status, wait: Wait, message: str, tiles: Sequence[GateTile]
 ) -> Headline:
-    model, tone = _name(view, status.candidate), "active"
+    model, tone, message = _name(view, status.candidate), "active", wait.restate(message)
     if wait.lead.kind == HoldKind.PREVIEW:
         brief = get_param(status.message, "without_command")  # the page has a button
         message = name_models(view, brief) or message

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
-from itertools import groupby
+from datetime import datetime
+from itertools import chain, groupby
 from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
@@ -38,7 +38,7 @@ from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
-from sluice.services.rollouts.gate_line import describe_timeout, fold_gates
+from sluice.services.rollouts.gate_line import fold_gates
 from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
@@ -75,6 +75,14 @@ class AttemptPage:
     """The decisions, newest first."""
 
     @property
+    def main_tile(self) -> GateTile | None:
+        """The gate whose chart leads the page: a finding, or else the most relevant comparison."""
+        drawn = [one for one in self.tiles if one.chart and one.status.get("estimate") is not None]
+        findings = (one for one in drawn if one.is_deciding or one.concern)
+        comparisons = (one for one in drawn if one.compares and not one.is_quiet)
+        return next(chain(findings, comparisons, (one for one in drawn if one.is_awaited)), None)
+
+    @property
     def quiet_gates(self) -> str:
         """The line into which the console folds the gates that decide nothing, if any."""
         return fold_gates(one.line for one in self.tiles if one.is_quiet)
@@ -104,6 +112,7 @@ class RolloutPage:
     alerts: Sequence[Finding]
     """Open incidents and limits of the serving model, the most harmful first."""
     routes: Sequence[Route] = ()
+    estimate: str
     timeout: str
     attempt: AttemptPage
     is_current: bool
@@ -189,12 +198,11 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         headline=replace(headline, tone="plain")
         if alerts and headline.tone == "good"
         else headline,
-        advice=choose_advice(view, status, snapshot.wait, page.tiles, alerts)
-        if is_current
-        else Advice(),
+        advice=choose_advice(snapshot, status, page.tiles, alerts) if is_current else Advice(),
         alerts=alerts,
         routes=snapshot.routes if is_live else (),
-        timeout=describe_timeout(body.get("status") or {}, datetime.now(UTC)) if is_live else "",
+        estimate=snapshot.countdown.describe_estimate() if is_live else "",
+        timeout=snapshot.countdown.describe_timeout() if is_live else "",
         attempt=page,
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
@@ -277,7 +285,7 @@ def _read_attempt(
 def _build_current(
     body: Object, status: Status, record: AttemptRecord, *, is_stopped: bool
 ) -> AttemptPage:
-    saved = (body.get("status") or {}) | ({"code": ""} if is_stopped else {})
+    saved = body.get("status") or {}
     gates = saved.get("gates")
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
     shown = gates or list(list_final_gates(record))

@@ -32,6 +32,7 @@ MAX_FIGURES: Final = 6
 """Of many classes, those that lose the most recall are shown."""
 MAX_SEGMENT_TILES: Final = 6
 """Further segments of a gate are rows in a table."""
+_ABOUT_ONE_MODEL: Final = frozenset({Metric.SAMPLE_RATIO, Metric.FEATURE_DRIFT})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +80,8 @@ class GateTile:
     """Both models' values, such as recall and precision."""
     bars: Sequence[EvidenceBar] = ()
     chart: Chart | None = None
+    compares: bool = False
+    """Whether the chart shows a difference between two models, instead of one model's value."""
     more_charts: Sequence[Chart] = ()
     segments: Sequence[SegmentTile] = ()
 
@@ -212,6 +215,7 @@ def _build_tile(
         tile,
         bars=bars,
         chart=replace(chart, title=f"{chart.title}, over all segments") if tile.segments else chart,
+        compares=unit.no_change is not None and gate.metric not in _ABOUT_ONE_MODEL,
         more_charts=[one for one in more if one is not None],
     )
 

@@ -297,7 +297,8 @@ def _explain_other(
         return f"nothing to undo: the history of {name} has no stable model before {stable}"
     if verb is ActionVerb.RETRY and not status.rejected:
         return f"nothing to retry: no model of {name} has been rolled back"
-    is_held = any(one.blocking and one.needs_user for one in status.holds)
+    others = (one for one in status.holds if status.pause or one.kind != HoldKind.ANALYSIS)
+    is_held = any(one.blocking and one.needs_user for one in others)
     return message + _PROMOTE_ADVICE if verb is ActionVerb.PROMOTE and not is_held else message
 
 

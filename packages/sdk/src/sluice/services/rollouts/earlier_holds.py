@@ -39,7 +39,12 @@ _HOLDS: Final[dict[str, tuple[HoldKind, str, bool]]] = {
 
 
 def infer_holds(status: Object) -> Iterator[Hold]:
-    """Yield the one hold that the status shows, if any. It has no key."""
+    """Yield the holds that the status shows. They have no keys."""
+    governance = status.get("governance") or {}
+    unmet = [one for one in governance.get("requirements", ()) if not one["met"]]
+    if governance.get("waiting") and unmet:
+        yield from map(_build_clearance_hold, unmet)
+        return
     cause = (status.get("pause") or {}).get("reason") or status.get("code")
     is_open = status.get("candidate") or cause == "WaitingForClearance"
     if cause not in _HOLDS or status.get("retreat") or not is_open:
@@ -51,6 +56,18 @@ def infer_holds(status: Object) -> Iterator[Hold]:
         needs_user=needs_user,
         subjects=_list_subjects(status, kind),
         message=status["message"],
+        remedy=remedy,
+    )
+
+
+def _build_clearance_hold(requirement: Object) -> Hold:
+    kind, remedy, needs_user = _HOLDS["WaitingForClearance"]
+    return Hold.model_construct(
+        kind=kind.value,
+        blocking=True,
+        needs_user=needs_user,
+        subjects=(requirement["name"],),
+        message=f"{requirement['name']}: {requirement['message']}",
         remedy=remedy,
     )
 

@@ -27,9 +27,6 @@ from sluice.services.rollouts.phrases import CONCERNS, HARMS, OBSTACLES, WARNING
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 Fields = Mapping[str, Any]
-MIN_PROGRESS: Final = 0.2
-MIN_SECONDS: Final = 3.0
-"""With less progress or less time in a step, an estimate of the remaining time is mostly noise."""
 SETTLING_SECONDS: Final = 30.0
 _EARLY_WARNINGS: Final = frozenset({"OneOutcome", "SelectiveLabels", "EarlierLabels"})
 """The first labels of a step often cause these, so they count only after `SETTLING_SECONDS`."""
@@ -136,26 +133,9 @@ def _describe_obstacle(gate: Fields, code: str) -> tuple[str, str]:
     return reason.format(baseline=get_baseline(gate["name"])), remedy
 
 
-def describe_timeout(status: Fields, now: datetime) -> str:
-    """Return when the current step stops waiting for its gates, or "" if it does not wait."""
-    wait = next((gate["wait"] for gate in status.get("gates", ()) if "wait" in gate), None)
-    if wait is None or (spent := measure_wait(status, now)) is None:
-        return ""
-    left = format_seconds(max(wait["timeoutSeconds"] - spent, 0))
-    return f"Without a verdict, this step times out in {left}."
-
-
-def measure_wait(status: Fields, now: datetime) -> float | None:
-    """Return the seconds for which the step has waited for its gates, if its timer runs."""
-    since = (status.get("step") or {}).get("since")
-    if not since or status.get("code") != "WaitingForGates":
-        return None
-    return (now - datetime.fromisoformat(since)).total_seconds()
-
-
 def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
-    wait, unit, spent = gate["wait"], _find_unit(gate), measure_wait(status, now)
-    is_early = spent is not None and spent < SETTLING_SECONDS
+    wait, since = gate["wait"], (status.get("step") or {}).get("since")
+    is_early = since and not status.get("pause") and _measure_age(since, now) < SETTLING_SECONDS
     if check := gate.get("backtestCheck"):
         tone = "active" if wait.get("code") == "LivePairs" else "warn"
         return GateLine(gate["name"], "Waiting", tone, check)
@@ -164,19 +144,35 @@ def _describe_wait(gate: Fields, status: Fields, now: datetime) -> GateLine:
         remedy = "run a backtest on a table that has the weight column"
         return GateLine(gate["name"], "Waiting", "warn", text, remedy)
     for code in (wait.get("code"), gate.get("warningCode")):
-        if code in OBSTACLES and not (is_early and code in _EARLY_WARNINGS):
+        is_counted = code == "Bursts" and ("neededSamples" in wait or "silentSince" in wait)
+        if code in OBSTACLES and not (is_counted or (is_early and code in _EARLY_WARNINGS)):
             text, remedy = _describe_obstacle(gate, code)
             return GateLine(gate["name"], "Waiting", "warn" if remedy else "active", text, remedy)
-    count, estimate = wait["samples"], _estimate_time(wait, spent)
+    text = _describe_count(gate)
+    if "silentSince" not in wait:
+        return GateLine(gate["name"], "Waiting", "active", text)
+    age = format_seconds(_measure_age(wait["silentSince"], now))
+    silence = f"the last one arrived {age} ago" if gate.get("samples") else ""
+    return GateLine(gate["name"], "Waiting", "warn", _join("; ", text, silence))
+
+
+def _measure_age(moment: str, now: datetime) -> float:
+    return max((now - datetime.fromisoformat(moment)).total_seconds(), 0)
+
+
+def _describe_count(gate: Fields) -> str:
+    wait, unit = gate["wait"], _find_unit(gate)
+    count, least, needed = wait["samples"], wait["minSamples"], wait.get("neededSamples", 0)
     if not count:
-        text = f"no {unit}s in this step yet; needs at least {max(wait['minSamples'], 1):,}"
-    elif days := wait.get("days"):
-        text = f"needs {unit}s for about {format_count(days, 'more day')}, because days can differ"
-    elif count < wait["minSamples"]:
-        text = f"{count:,} of {wait['minSamples']:,} {unit}s in this step"
-    else:
-        text = _describe_gap(gate) or f"needs more than {count:,} {unit}s in this step"
-    return GateLine(gate["name"], "Waiting", "active", _join("; ", text, estimate))
+        return f"no {unit}s in this step yet; needs at least {max(least, 1):,}"
+    if days := wait.get("days"):
+        return f"needs {unit}s for about {format_count(days, 'more day')}, because days can differ"
+    if needed > least:
+        step = 10 ** max(len(str(needed)) - 2, 0)  # round up to two digits
+        return f"{count:,} of about {-(-needed // step) * step:,} {unit}s in this step"
+    if count < least:
+        return f"{count:,} of {'' if needed else 'at least '}{least:,} {unit}s in this step"
+    return _describe_gap(gate) or f"needs more than {count:,} {unit}s in this step"
 
 
 def _describe_gap(gate: Fields) -> str:
@@ -188,19 +184,6 @@ def _describe_gap(gate: Fields) -> str:
         return next((one["message"] for one in gate.get("unjudgedColumns", ())), "")
     more = f" and {format_count(len(segments) - 1, 'other segment')}" if segments[1:] else ""
     return f"needs more labels for {segments[0]['column']}={segments[0]['value']}{more}"
-
-
-def _estimate_time(wait: Fields, spent: float | None) -> str:
-    """Extrapolate the time to a Safe verdict. Samples and log evidence grow about linearly."""
-    if "progress" not in wait or not wait["samples"] or spent is None:
-        return ""
-    counted = wait["samples"] / max(wait["minSamples"], 1)
-    is_known = wait["progress"] >= MIN_PROGRESS
-    done = min(wait["progress"], counted) if is_known else counted
-    if done >= 1 or spent < MIN_SECONDS:
-        return "" if is_known else "no time estimate yet"
-    left = format_seconds(max(spent * (1 - done) / done, 1))
-    return f"about {left} to go" if is_known else f"{left} or more to go"
 
 
 def needs_labels(gate: Fields) -> bool:

@@ -4,7 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import Hold, HoldKind
+from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS, NO_REJECTION
 from sluice_judge.pair_evidence import Concern
 from sluice_kube.resources import Object
 from sluice_operator.rollout.status import PauseReason
@@ -27,6 +29,13 @@ _ROUTINE: Final = frozenset(
 _UNDECIDED: Final = frozenset(
     {HoldKind.ANALYSIS, HoldKind.SUSPICION, HoldKind.OBJECTIVE, HoldKind.PROOF}
 )
+_RESTATED: Final[dict[str, str]] = {
+    "SharedOutage": HoldKind.SHARED_OUTAGE,
+    "StepsEdited": HoldKind.STEPS_EDITED,
+    "WaitingForMinDuration": HoldKind.ANALYSIS,
+    "WaitingForResume": HoldKind.PAUSE_STEP,
+}
+"""The hold that replaces the status message of each code."""
 _COMMANDS: Final[dict[str, str]] = {
     **dict.fromkeys((HoldKind.PAUSE_STEP, HoldKind.STEPS_EDITED), "resume"),
     **dict.fromkeys(_OUTAGES, "diagnose"),
@@ -71,6 +80,28 @@ class Wait:
         return self.lead.kind in _UNDECIDED
 
     @property
+    def is_stalled(self) -> bool:
+        """Whether a running analysis no longer receives data, or never has."""
+        is_analysis = self.lead.kind == HoldKind.ANALYSIS and not self.status.get("pause")
+        return is_analysis and self.lead.needs_user
+
+    @property
+    def is_log_only(self) -> bool:
+        """Whether the rollout ends with a recommendation instead of a promotion."""
+        return self.status.get("backend") == BackendType.EXTERNAL
+
+    @property
+    def unmet(self) -> dict[str, str]:
+        """The message of each requirement of the GovernancePolicy that holds the rollout now."""
+        held = (one for one in self.holds if one.kind == HoldKind.CLEARANCE and one.blocking)
+        return {name: one.message for one in held for name in one.subjects}
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether an approver has rejected the model, so that it will not start."""
+        return NO_REJECTION in self.unmet
+
+    @property
     def has_timed_out(self) -> bool:
         """Whether the step has used up its time without a verdict."""
         return (self.status.get("pause") or {}).get("reason") == PauseReason.INCONCLUSIVE
@@ -88,11 +119,27 @@ class Wait:
             return OVERTURNED
         if self.is_unreachable:
             return "cannot be reached by its testers"
+        if self.is_log_only and lead.kind == HoldKind.ROUTER:
+            return "is waiting for complete logs"
         if self.status.get("pause") and lead.kind in PAUSED and not self.is_routine:
             return PAUSED[lead.kind]
         if self.is_routine and lead.kind not in {HoldKind.BACKTEST, HoldKind.ROUTER}:
             return ""
-        return WAITING.get(lead.kind, "is held")
+        is_governed = lead.kind == HoldKind.CLEARANCE
+        return self.describe_clearance() if is_governed else WAITING.get(lead.kind, "is held")
+
+    def restate(self, message: str) -> str:
+        """Return the first hold instead of a status message that has its own command or timer."""
+        lead = self.lead
+        is_same = lead.key and _RESTATED.get(self.status.get("code", "")) == lead.kind
+        return f"{lead.message}." if is_same else message
+
+    def describe_clearance(self) -> str:
+        """Return the rest of a sentence about a model that the GovernancePolicy holds."""
+        if self.is_rejected:
+            return "was rejected by an approver"
+        is_approval = not APPROVAL_REQUIREMENTS.isdisjoint(self.unmet)
+        return "is waiting for approval" if is_approval else WAITING[HoldKind.CLEARANCE]
 
     def list_details(self) -> Iterator[str]:
         """Yield the holds that neither `describe`, the gates nor the requirements show."""
@@ -160,7 +207,7 @@ class Wait:
             gates = self.status.get("gates", ())
             return any(one.get("concern") for one in gates if one["name"] in hold.subjects)
         is_known = hold.kind in WAITING or hold.kind in PAUSED
-        has_news = hold.kind == HoldKind.MANUAL_PAUSE or not is_known
+        has_news = hold.kind == HoldKind.MANUAL_PAUSE or self.is_stalled or not is_known
         return not has_news or hold.message in self.status["message"]
 
 

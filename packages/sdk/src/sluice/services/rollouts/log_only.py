@@ -2,10 +2,12 @@
 
 from typing import Final
 
+from sluice_core.api.holds import HoldKind
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
 from sluice_core.types import ActionVerb
 from sluice_ui.formats import capitalize
 
+from sluice.services.rollouts.holds import Wait
 from sluice.services.rollouts.view import RolloutView, find_condition
 
 EFFECTS: Final = {
@@ -21,6 +23,8 @@ EFFECTS: Final = {
     ),
 }
 STOPPED_TEXT: Final = "Sluice is not running, so it receives no logs."
+_NEED_LOGS: Final = frozenset({HoldKind.ROUTER, HoldKind.NO_METRICS, HoldKind.ANALYSIS})
+"""The holds that missing logs can cause."""
 _TONES: Final = {
     RECOMMENDED: "good",
     Phase.HEALTHY: "good",
@@ -38,19 +42,21 @@ def describe_log_ending(model: str, outcome: str, baseline: str) -> str:
 
 
 def describe_logs(
-    view: RolloutView, code: str, *, has_details: bool = True
+    view: RolloutView, wait: Wait, code: str, *, has_details: bool = True
 ) -> tuple[str, list[str]]:
     """Return a tone, and sentences about the evaluation and the logs.
 
     Args:
         view: The deployment.
+        wait: Its holds.
         code: The code of its status message.
         has_details: Whether to include that message, or the cause of a rejection.
     """
     logs, names = find_condition(view, "Ready")["message"], view["modelNames"]
-    lead, details = "", view["message"]
+    lead, details = "", wait.restate(view["message"])
     if view["candidate"] and view["stable"]:
-        lead = f"{names[view['candidate']]} is being compared with {names[view['stable']]}"
+        activity = wait.describe() or f"is being compared with {names[view['stable']]}"
+        lead = f"{names[view['candidate']]} {activity}"
     elif view["phase"] == NOT_RECOMMENDED and code == "CandidateRemoved":
         last = view["history"][-1]
         if last["outcome"] == Outcome.ROLLED_BACK:
@@ -60,14 +66,17 @@ def describe_logs(
     sentences = lead, details.removesuffix(logs).rstrip(";: ") if has_details else "", logs
     is_overturned = view.get("followUp", {}).get("overturned")
     tone = "bad" if is_overturned else _TONES.get(view["phase"], "active")
+    tone = "warn" if tone == "active" and wait.needs_user else tone
     return tone, [f"{capitalize(one).rstrip('.')}." for one in sentences if one]
 
 
-def advise_on_logs(view: RolloutView) -> str:
+def advise_on_logs(view: RolloutView, wait: Wait) -> str:
     """Return what the team should do, or "" if the usual advice about gates and steps applies."""
-    if view.get("governance", {}).get("waiting"):
+    is_overturned = view.get("followUp", {}).get("overturned")
+    has_remedy = wait.lead.needs_user and wait.lead.kind not in _NEED_LOGS
+    if wait.unmet or (has_remedy and not is_overturned):
         return ""
-    if view.get("followUp", {}).get("overturned"):
+    if is_overturned:
         return "serve the previous version again, or keep this one with `rollout accept`"
     if view["phase"] == NOT_RECOMMENDED:
         return "keep this version from your clients, and apply a fixed one"

@@ -2,17 +2,17 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Final
 
 from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
 
-from sluice.services.rollouts.gate_line import GateLine, measure_wait, needs_labels, suspects_harm
+from sluice.services.rollouts.gate_line import GateLine, needs_labels, suspects_harm
 from sluice.services.rollouts.log_only import advise_on_logs
+from sluice.services.rollouts.phrases import TOO_SLOW
 from sluice.services.rollouts.preview import describe_sign_off
 from sluice.services.rollouts.routes import BATCH
-from sluice.services.rollouts.status import STOPPED, Snapshot, is_rejected, is_up_to_date
+from sluice.services.rollouts.status import STOPPED, Snapshot, is_up_to_date
 from sluice.services.rollouts.view import (
     find_condition,
     is_change_rejected,
@@ -57,7 +57,8 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
     view, name = snapshot.view, snapshot.view["name"]
     if view["phase"] == STOPPED:
         yield NextAction("start Sluice", ("up",))
-    if view.get("logOnly") and is_up_to_date(snapshot.body) and (advice := advise_on_logs(view)):
+    is_logged = view.get("logOnly") and is_up_to_date(snapshot.body)
+    if is_logged and (advice := advise_on_logs(view, snapshot.wait)):
         yield NextAction(advice)
     if view["outage"] and view["phase"] != Phase.TERMINATING:
         yield NextAction("unless stable is restarting, fix the cause or apply a working model")
@@ -115,9 +116,9 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     review = NextAction("see the evidence and how to approve", ("approvals", name))
     if not is_up_to_date(snapshot.body):
         yield NextAction("wait for the controller to process the change")
-    if view.get("governance", {}).get("waiting"):
+    if snapshot.wait.unmet:
         rejected = NextAction("apply another model. For the approvers' reasons", review.words)
-        yield rejected if is_rejected(view) else review
+        yield rejected if snapshot.wait.is_rejected else review
     yield from _release_hold(snapshot)
     if snapshot.is_settled and view["phase"] in _ACTIONS:
         text, command = _ACTIONS[view["phase"]]
@@ -140,7 +141,7 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
     yield from (NextAction(one.text, one.words) for one in snapshot.routes if one.is_started)
     waiting = (one for one in status.get("gates", ()) if "wait" in one)
     empty = [one for one in waiting if not (one["wait"]["samples"] or one.get("warningCode"))]
-    spent = measure_wait(status, datetime.fromisoformat(snapshot.view["at"])) or 0
+    spent = snapshot.countdown.spent or 0
     sent = "send requests or score a batch" if all(map(needs_labels, empty)) else "send requests"
     sent = "log predictions" if snapshot.view.get("logOnly") else sent
     if any(one["wait"].get("code") == "LivePairs" for one in empty):
@@ -163,3 +164,5 @@ def _extend_wait(snapshot: Snapshot) -> Iterator[NextAction]:
         yield NextAction("abort the rollout, or give the gates more time", words)
     if not wait.is_routine:
         yield NextAction(_lower_first(wait.lead.remedy))
+    if snapshot.countdown.is_too_slow:
+        yield NextAction(_lower_first(TOO_SLOW))

@@ -17,6 +17,7 @@ WAITING: Final[dict[str, str]] = {
     HoldKind.NO_METRICS: "is waiting, because a gate receives no data",
     HoldKind.PREVIEW: "is waiting for a tester's sign-off",
     HoldKind.BACKTEST: "is waiting for its backtest",
+    HoldKind.ANALYSIS: "is stalled, because its gates receive no data",
     HoldKind.PAUSE_STEP: "has reached a pause step, and waits until you resume it",
     HoldKind.APPROVAL: "is waiting for approval to continue",
 }
@@ -36,6 +37,7 @@ PAUSED: Final[dict[str, str]] = {
     HoldKind.OBJECTIVE: "is paused, because it is not proven safe for more traffic",
 }
 """The phrases that replace those of `WAITING` in the phase Paused."""
+TOO_SLOW: Final = "Send more requests and labels, or raise maxDuration of this step"
 OVERTURNED: Final = "is paused, because later labels contradict a Safe verdict"
 CAUSES: Final = {
     "UserAction": " by a user",

@@ -36,4 +36,10 @@ def list_progress(summary: RolloutSummary) -> list[str]:
     first, *rest = (*summary.alerts, *summary.outcome) or ("",)
     gates = (one for one in summary.gates if one.tone not in {"good", "plain"})
     lines = (f"{one.name}: {one.text}" for one in gates)
-    return [f"{summary.state}: {first}", *rest, *lines, *summary.blockers]
+    return [
+        f"{summary.state}: {first}",
+        *rest,
+        *lines,
+        *filter(None, [summary.estimate]),
+        *summary.blockers,
+    ]

@@ -1,12 +1,14 @@
 """Recommends the fastest sound routes to a quality verdict, for plans and waiting rollouts."""
 
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from math import inf
 from typing import Any, Final, NamedTuple
 
+from sluice_base.text import Command, Text
+from sluice_core.api.holds import HoldKind
 from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.api.server import get_model_uri
 from sluice_core.text import format_count
@@ -15,11 +17,12 @@ from sluice_operator.rollout.gates import VS_ANCHOR
 
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds
-from sluice.services.rollouts.gate_line import MIN_PROGRESS, Fields, measure_wait, needs_labels
+from sluice.services.rollouts.countdown import Countdown
+from sluice.services.rollouts.gate_line import Fields, needs_labels
+from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.view import is_log_only
 
 BATCH, WAIT = "Batch", "Wait"
-_WAITS: Final = ("WaitingForGates", "Inconclusive")
 _OBSTACLES: Final = frozenset({"LivePairs", "DominantUser", "LabelMismatch"})
 _SOON_SECONDS: Final = 6 * 3600
 """A shorter wait is not worth the work of any other route."""
@@ -45,9 +48,11 @@ class Route(NamedTuple):
         return {"route": self.kind, "message": self.text, "command": command}
 
 
-def format_route(route: Object) -> str:
+def format_route(route: Object) -> Text:
     """Return the instruction and the command of a route in its JSON form."""
-    return str(route["message"]) + (f": `{route['command']}`" if route["command"] else "")
+    if not route["command"]:
+        return Text("{}", route["message"])
+    return Text("{}: {}", route["message"], Command(shlex.split(route["command"])[1:]))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,12 +128,9 @@ def build_batch_route(name: str, uri: str) -> Route:
 def list_routes(body: Object, now: datetime) -> list[Route]:
     """Return the routes for a rollout that waits for its gates."""
     status, spec = body["status"], body["spec"]
-    if (
-        status.get("code") not in {*_WAITS, "WaitingForMetrics", "NoMetrics"}
-        or status.get("retreat")
-        or is_log_only(body)
-        or not status.get("candidate")
-    ):
+    wait = read_wait(status)
+    is_analysing = wait.lead.kind in {HoldKind.ANALYSIS, HoldKind.SUSPICION}
+    if is_log_only(body) or not (is_analysing or wait.lead.kind == HoldKind.NO_METRICS):
         return []
     waiting = [one for one in status.get("gates", ()) if "wait" in one]
     codes = {one["wait"].get("code") for one in waiting}
@@ -139,20 +141,18 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         return [route._replace(text=route.text + restart)]
     has_inputs = spec.get("recording") is not None
     left = count_unfinished_reviews(status.get("gates", ()))
-    if left and status["code"] in _WAITS and not codes & _OBSTACLES:
+    if left and is_analysing and not codes & _OBSTACLES:
         rows = f"about {format_count(left, 'more row')}"
         route = _build_review_route(name_of(body), rows, has_inputs=has_inputs)
         return [route._replace(is_started=True)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
-    if codes & {*_OBSTACLES, "NoRequests"} or not (
-        gates and is_shadow and status["code"] in _WAITS
-    ):
+    if codes & {*_OBSTACLES, "NoRequests"} or not (gates and is_shadow and is_analysing):
         return []
     need = LabelNeed(
         name=name_of(body),
         labels=max(one["wait"]["minSamples"] for one in gates),
-        seconds=max(_estimate_seconds(one["wait"], measure_wait(status, now)) for one in gates),
+        seconds=Countdown(wait, now).until_step_end,
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
         backtest=status.get("backtest") or {},
         recorded=status.get("recordedLabels", 0),
@@ -167,16 +167,6 @@ def _is_paired(gate: Object, spec: Object) -> bool:
     paired = (one["name"] for one in spec.get("gates", ()) if one.get("comparison") == "Paired")
     name = gate["name"].removesuffix(VS_ANCHOR)
     return "review" in gate or gate["metric"] in PAIRED_ONLY or name in paired
-
-
-def _estimate_seconds(wait: Object, spent: float | None) -> float:
-    if not (spent and wait["samples"] and "progress" in wait):
-        return inf
-    done: float = min(
-        wait["samples"] / max(wait["minSamples"], 1), max(wait["progress"], MIN_PROGRESS)
-    )
-    left = spent * (1 - done) / done
-    return left if done < 1 and spent + left < wait["timeoutSeconds"] else inf
 
 
 def _describe_review(gates: Sequence[Object]) -> str:

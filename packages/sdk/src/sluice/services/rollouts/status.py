@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 
 from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
@@ -17,6 +17,7 @@ from sluice.services.installation.base_url import find_base_url
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
+from sluice.services.rollouts.countdown import Countdown
 from sluice.services.rollouts.holds import Wait, read_wait
 from sluice.services.rollouts.routes import Route, list_routes
 from sluice.services.rollouts.view import (
@@ -46,6 +47,13 @@ class Snapshot:
     def wait(self) -> Wait:
         """What holds the rollout."""
         return read_wait(self.body.get("status") or {})
+
+    @property
+    def countdown(self) -> Countdown:
+        """The timers of the rollout. None runs while the status is not current."""
+        is_live = self.view["phase"] not in {STOPPED, "Pending"} and is_up_to_date(self.body)
+        now = datetime.fromisoformat(self.view["at"]) if is_live else datetime.now(UTC)
+        return Countdown(self.wait if is_live else Wait({}, ()), now)
 
     @property
     def routes(self) -> list[Route]:

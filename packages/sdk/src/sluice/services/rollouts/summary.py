@@ -6,7 +6,6 @@ from datetime import datetime
 from typing import Final
 
 from sluice_core.api.server import get_model_uri
-from sluice_core.governance.approvals import APPROVAL_REQUIREMENTS
 from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
 from sluice_kube.resources import Object, name_of
@@ -15,7 +14,6 @@ from sluice.services.installation.base_url import describe_base_url
 from sluice.services.rollouts.gate_line import (
     GateLine,
     describe_gate,
-    describe_timeout,
     needs_labels,
 )
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_logs
@@ -27,7 +25,6 @@ from sluice.services.rollouts.status import (
     STOPPED,
     UNATTENDED_TEXT,
     Snapshot,
-    is_rejected,
     is_up_to_date,
 )
 from sluice.services.rollouts.view import (
@@ -72,6 +69,8 @@ class RolloutSummary:
     """What harms clients now."""
     outcome: Sequence[str]
     gates: Sequence[GateLine]
+    estimate: str
+    """The time until the promotion."""
     timeout: str
     blockers: Sequence[str]
     """Errors, and the governance requirements that are neither met nor waived."""
@@ -85,8 +84,7 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
     """Describe a deployment, given its open incidents."""
     view, status = snapshot.view, snapshot.body["status"]
     now, is_stopped = datetime.fromisoformat(view["at"]), view["phase"] == STOPPED
-    timed = status | {"code": ""} if is_stopped else status
-    gates = [describe_gate(one, timed, now) for one in list_current_gates(snapshot.body)]
+    gates = [describe_gate(one, status, now) for one in list_current_gates(snapshot.body)]
     gates.sort(key=lambda line: _TONES.index(line.tone))
     alerts = list(_list_alerts(snapshot, incidents))
     blockers = list(_list_blockers(snapshot))
@@ -101,7 +99,8 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
         alerts=alerts,
         outcome=[f"Last status: {outcome[0]}", *outcome[1:]] if is_stopped and outcome else outcome,
         gates=gates,
-        timeout=describe_timeout(timed, now),
+        estimate=snapshot.countdown.describe_estimate(),
+        timeout=snapshot.countdown.describe_timeout(),
         blockers=blockers,
         notes=[*_describe_servers(snapshot), *_list_notes(snapshot)],
         action=choose_action(snapshot, gates, incidents),
@@ -171,7 +170,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         yield f"{PENDING_MESSAGE}. This is the status before it."
     yield describe_held_change(snapshot.view)
     if held := _find_held(status):
-        yield _describe_hold(snapshot, held)
+        yield f"{_name(held)} {snapshot.wait.describe_clearance()}."
     elif snapshot.view.get("logOnly"):
         yield from _describe_evaluation(snapshot)
     elif retreat := status.get("retreat"):
@@ -187,7 +186,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         is_from_older_operator = status.get("code") == "WaitingForGates" and not has_waits
         if status.get("code") not in _REPLACED or is_from_older_operator:
             message = describe_sign_off(status) or status.get("decided") or status["message"]
-            yield name_models(snapshot.view, message)
+            yield name_models(snapshot.view, snapshot.wait.restate(message))
         yield describe_preview(body)
     yield from snapshot.wait.list_details()
 
@@ -196,17 +195,7 @@ def _describe_evaluation(snapshot: Snapshot) -> list[str]:
     view, status = snapshot.view, snapshot.body["status"]
     code = "" if view["phase"] == STOPPED else status.get("code", "")
     cause = status["history"][-1].get("code") if code == "CandidateRemoved" else code
-    return describe_logs(view, code, has_details=cause not in _ABOUT_GATES)[1]
-
-
-def _describe_hold(snapshot: Snapshot, held: Object) -> str:
-    view = snapshot.view
-    subject = _name(held)
-    if is_rejected(view):
-        return f"{subject} was rejected by an approver."
-    if any(one["name"] in APPROVAL_REQUIREMENTS for one in view["governance"]["unmet"]):
-        return f"{subject} is waiting for approval."
-    return f"{subject} is held by the governance policy."
+    return describe_logs(view, snapshot.wait, code, has_details=cause not in _ABOUT_GATES)[1]
 
 
 def _describe_idle(snapshot: Snapshot) -> str:

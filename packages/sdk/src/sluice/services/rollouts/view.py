@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from sluice_core.api.backends import BackendType
+from sluice_core.api.holds import HoldKind
 from sluice_core.api.metric import Metric
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import EXTERNAL_PREFIX, format_model
@@ -79,7 +80,7 @@ def build_view(body: Object) -> RolloutView:
         **({"governance": _describe_governance(status)} if "governance" in status else {}),
         **{
             name: status[name]
-            for name in ("accepted", "followUp", "backtest", "holds", "waivers")
+            for name in ("accepted", "followUp", "backtest", "holds", "forecast", "waivers")
             if status.get(name)
         },
         **(
@@ -199,7 +200,14 @@ def _gate_to_dict(gate: Mapping[str, Any]) -> dict[str, Any]:
         "error": gate.get("error", ""),
         **{
             name: gate[name]
-            for name in ("segments", "unjudgedColumns", "concern", "warningCode", "review")
+            for name in (
+                "segments",
+                "unjudgedColumns",
+                "concern",
+                "tradeOff",
+                "warningCode",
+                "review",
+            )
             if name in gate
         },
     }
@@ -274,6 +282,12 @@ def get_desired_weight(view: RolloutView, role: str) -> int:
 def find_condition(view: RolloutView, kind: str) -> dict[str, Any]:
     """Return the condition of a type, which is empty if the deployment has none."""
     return next((one for one in view["conditions"] if one["type"] == kind), {})
+
+
+def list_awaited_gates(view: RolloutView) -> list[str]:
+    """Return the gates that the current step waits for. A Safe one may need more samples."""
+    steps = (one for one in view.get("holds", ()) if one["kind"] == HoldKind.ANALYSIS)
+    return [name for one in steps for name in one.get("subjects", ())]
 
 
 def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:

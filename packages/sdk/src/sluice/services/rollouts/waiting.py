@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NoReturn
 
 from sluice_base.masking import hide_passwords
-from sluice_base.text import Text
+from sluice_base.text import Text, join_texts
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.server import get_model_uri
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, Outcome, Phase
@@ -24,6 +24,7 @@ from sluice.services.rollouts.actions import ANSWER_SECONDS
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.progress_log import ProgressLog, list_progress
+from sluice.services.rollouts.python_advice import name_call
 from sluice.services.rollouts.routes import format_route
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
@@ -53,20 +54,8 @@ IDLE_SECONDS = 10.0
 """How long a gate may receive no data before a wait warns about it."""
 SLOW_SECONDS = 90.0
 """How long any other cause may hold a rollout before a wait warns about it."""
-_TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking", "SettlingAfterPreview"})
-"""The status codes of waits that end at a known time."""
-_CALLS: Final[dict[str, str]] = {
-    HoldKind.APPROVAL: "In Python, call `promote()` or `abort()`",
-    HoldKind.INCOMPATIBLE: (
-        "Call `client.deploy(model, policy={'compatibility': {'accept': [...]}})`, or `abort()`"
-    ),
-    **dict.fromkeys((HoldKind.FINDING, HoldKind.SUSPICION), "Call `accept()` or `abort()`"),
-    **dict.fromkeys(
-        (HoldKind.MANUAL_PAUSE, HoldKind.PAUSE_STEP, HoldKind.ANALYSIS),
-        "Call `resume()`, `skip()` or `abort()`",
-    ),
-}
-"""The methods that end each kind of hold."""
+_TIMERS: Final = frozenset({HoldKind.ANALYSIS, HoldKind.PAUSE_STEP, HoldKind.PREVIEW})
+"""The holds that end at a known time, if they wait for neither a gate nor a user."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -397,14 +386,16 @@ class _Reporter:
         if view is None:
             doctor = Text("If this persists, run {}", format_hint(self._target, "doctor"))
             return doctor if self._target.traits.runs_pods else "", age >= SLOW_SECONDS
-        code, wait = body["status"].get("code"), read_wait(body["status"])
+        wait = read_wait(body["status"])
         if wait.lead.kind == HoldKind.CLEARANCE:
             approvals = format_hint(self._target, "approvals", self._name)
             return Text("To see the evidence and how to approve, run {}", approvals), True
-        if not wait.is_routine and (wait.needs_user or view["phase"] == "Paused"):
-            return _CALLS.get(wait.lead.kind, wait.lead.remedy), True
-        if code != "WaitingForGates":
-            return "", age >= SLOW_SECONDS and code not in _TIMERS
+        is_paused = view["phase"] == "Paused"
+        if not (wait.is_routine or wait.is_stalled) and (wait.needs_user or is_paused):
+            return name_call(self._name, wait.lead, is_paused=is_paused) or wait.lead.remedy, True
+        if wait.lead.kind not in {HoldKind.ANALYSIS, HoldKind.SUSPICION} or not wait.lead.subjects:
+            is_timed = wait.lead.kind in _TIMERS or view["phase"] == Phase.BAKING
+            return "", age >= SLOW_SECONDS and not is_timed
         counts = [(g["name"], g["samples"]) for g in body["status"].get("gates", ()) if "wait" in g]
         idle = [self._measure_age((view["attempt"], *count)) >= IDLE_SECONDS for count in counts]
         advice = (
@@ -414,5 +405,4 @@ class _Reporter:
         routes = (
             one.to_dict(self._target) for one in Snapshot(body=body, view=view).routes if one.words
         )
-        others = "".join(f". Or {format_route(one)}" for one in routes)
-        return parse_stored(advice + others), any(idle)
+        return join_texts(". Or ", (advice, *map(format_route, routes))), any(idle)
