@@ -71,7 +71,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            # Stay in the Service if the database becomes read-only, so that clients receive the cause.
+            httpGet: {path: "/readyz?exclude=writable", port: http}
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{- toYaml .Values.resources | nindent 12 }}

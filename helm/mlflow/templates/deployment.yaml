@@ -14,8 +14,9 @@
 {{- $origins = concat $origins (list (printf "http://%s" .) (printf "https://%s" .)) }}
 {{- end }}
 {{- end }}
-{{- /* After a failover, the old primary stops responding. Without these timeouts, Linux would wait 15 minutes. */}}
-{{- $database := printf "%s&connect_timeout=10&tcp_user_timeout=5000&keepalives_idle=10&keepalives_interval=2" (include "sluice.databaseUrl" .) }}
+{{- /* After a failover, the old primary stops responding. Without these timeouts, Linux would wait 15 minutes.
+       A cached address can also lead to a standby, whose connections must not enter the pool. */}}
+{{- $database := printf "%s&connect_timeout=10&tcp_user_timeout=5000&keepalives_idle=10&keepalives_interval=2&target_session_attrs=read-write" (include "sluice.databaseUrl" .) }}
 {{- $artifacts := printf "s3://%s/%s" .Values.artifacts.bucket .Values.artifacts.path }}
 {{- $password := printf "{secretKeyRef: {name: %s, key: %s}}" (tpl .Values.database.existingSecret .) .Values.database.key }}
 {{- $replicated := gt (int .Values.replicas) 1 }}

@@ -87,6 +87,14 @@ class PostgresServer:
         if done.returncode:
             raise PostgresMissingError(f"initdb: {done.stderr.strip() or done.stdout.strip()}")
 
+    def copy_from(self, primary: "PostgresServer") -> None:
+        """Create the files of a standby that streams from a running server."""
+        command = [programs() / "pg_basebackup", "--pgdata", self.folder / "data", "--no-sync"]
+        command += ["--write-recovery-conf", "--checkpoint=fast", "--dbname", primary.dsn("")]
+        subprocess.run(
+            [*_unprivileged(), *command], check=True, cwd=self.folder, env=_environment()
+        )
+
     def start(self, within: float = START_SECONDS) -> None:
         """Start the server and wait until it responds. After a crash it recovers first."""
         eventually(self._started, within, every=0.2)
@@ -164,7 +172,9 @@ class PostgresServer:
 
 
 @contextmanager
-def postgres(parent: Path | None = None, /, **settings: str) -> Iterator[PostgresServer]:
+def postgres(
+    parent: Path | None = None, primary: PostgresServer | None = None, /, **settings: str
+) -> Iterator[PostgresServer]:
     """Run a server in its own folder, because other users cannot access those of pytest."""
     folder = Path(tempfile.mkdtemp(prefix="sluice-postgres-", dir=parent))
     if os.geteuid() == 0:
@@ -172,7 +182,10 @@ def postgres(parent: Path | None = None, /, **settings: str) -> Iterator[Postgre
         os.chown(folder, user.pw_uid, user.pw_gid)
     server = PostgresServer(folder=folder, settings=settings)
     try:
-        server.init()
+        if primary:
+            server.copy_from(primary)
+        else:
+            server.init()
         server.start()
         yield server
     finally:

@@ -3,6 +3,7 @@
 LedgerError
 ├─ SpoolError     records could not be written to disk
 ├─ StoreError     the store could not be opened, read or written, and a retry may help
+│  ├─ ReadOnlyError          the database accepts no writes
 │  └─ OutdatedServiceError   the service is too old to support the request
 └─ RefusedError   some records were permanently rejected, and all others were stored
 """
@@ -29,6 +30,10 @@ class StoreError(LedgerError):
         """Take the retry delay that the store requested, if any, as `retry_after_seconds`."""
         super().__init__(message, code=code, hint=hint)
         self.retry_after_seconds = retry_after_seconds
+
+
+class ReadOnlyError(StoreError):
+    """The database is a standby, or is configured to accept no writes."""
 
 
 class OutdatedServiceError(StoreError):

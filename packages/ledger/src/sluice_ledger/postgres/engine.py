@@ -74,6 +74,13 @@ def _discard_read_only(context: ExceptionContext) -> None:
         context.is_disconnect = True
 
 
+def is_read_only(error: Exception) -> bool:
+    """Return whether a statement or a connection failed because the server accepts no writes."""
+    cause = getattr(error, "orig", error)
+    # libpq has no error code for a server that `target_session_attrs` excludes.
+    return isinstance(cause, ReadOnlySqlTransaction) or "session is read-only" in str(cause)
+
+
 def try_lock(connection: Connection, tables: Iterable[str], mode: str) -> bool:
     """Lock all of the tables, without their partitions, or none if that takes too long."""
     names = ", ".join(f"ONLY {one}" for one in tables)

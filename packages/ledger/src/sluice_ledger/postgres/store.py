@@ -20,7 +20,7 @@ from sluice_ledger.archive.intake import Intake
 from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.batch import BatchResult, RecordBatch
-from sluice_ledger.errors import RefusedError, StoreError
+from sluice_ledger.errors import ReadOnlyError, RefusedError, StoreError
 from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup, partition
@@ -29,7 +29,12 @@ from sluice_ledger.postgres.backfill import (
     backfill_aggregates,
     backfill_labelled_answers,
 )
-from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine, run_statement
+from sluice_ledger.postgres.engine import (
+    TRANSACTION_SETTINGS,
+    build_engine,
+    is_read_only,
+    run_statement,
+)
 from sluice_ledger.postgres.erase import PostgresSubjects
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
@@ -273,6 +278,14 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
                     connection.exec_driver_sql(TRANSACTION_SETTINGS)
                     yield connection
         except (SQLAlchemyError, psycopg.Error) as error:
+            if is_read_only(error):
+                raise ReadOnlyError(
+                    f"the database is read-only: {self._name}: cannot {verb}:"
+                    f" {_format_database_error(error)}; existing records are intact",
+                    hint="finish the failover, or connect to the primary's address; on a primary,"
+                    " check its free space and default_transaction_read_only",
+                    code="DatabaseFailed",
+                ) from error
             raise StoreError(
                 f"{self._name}: cannot {verb}: {_format_database_error(error)}; existing records"
                 " are intact",

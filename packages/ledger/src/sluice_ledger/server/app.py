@@ -17,7 +17,7 @@ from typing_extensions import override
 
 from sluice_ledger import api_types
 from sluice_ledger.batch import BatchResult, RecordBatch
-from sluice_ledger.errors import StoreError
+from sluice_ledger.errors import ReadOnlyError, StoreError
 from sluice_ledger.records import Target
 from sluice_ledger.server.audit_routes import add_audit_routes
 from sluice_ledger.server.auth import Scope, TokensError
@@ -172,8 +172,14 @@ def _add_health(app: FastAPI, service: Service) -> None:
         return "ok"
 
     @app.get("/readyz", response_class=PlainTextResponse)
-    def readyz() -> str:
-        service.connection.ledger().last_arrival()
+    def readyz(exclude: str = "") -> str:
+        ledger = service.connection.ledger()
+        try:
+            ledger.last_arrival()
+        except ReadOnlyError:
+            # A Pod that left its Service could not report the cause to clients.
+            if exclude != "writable":
+                raise
         return "ok"
 
     @app.get("/metrics")
