@@ -31,8 +31,9 @@ logger = logging.getLogger("mlserver.sluice")
 class _Server(uvicorn.Server):
     """Wakes up once per second instead of ten times, which is most of an idle server's CPU."""
 
-    def __init__(self, config: uvicorn.Config) -> None:
+    def __init__(self, config: uvicorn.Config, drain_seconds: float) -> None:
         super().__init__(config)
+        self._drain_seconds = drain_seconds
         self._loop, self._stopping = asyncio.get_running_loop(), asyncio.Event()
 
     @override
@@ -41,6 +42,25 @@ class _Server(uvicorn.Server):
             with suppress(TimeoutError):
                 async with asyncio.timeout(1):
                     await self._stopping.wait()
+
+    @override
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """Let clients close their idle connections first.
+
+        uvicorn closes them at once. That loses a request which is already on its way, because the
+        gateway cannot know that the model has not seen it, and therefore does not retry it.
+        """
+        for listener in self.servers:
+            listener.close()
+        state = self.server_state
+        state.default_headers = [*state.default_headers, (b"connection", b"close")]
+        for connection in state.connections:
+            if cycle := getattr(connection, "cycle", None):
+                cycle.keep_alive = False
+        deadline = self._loop.time() + self._drain_seconds
+        while state.connections and self._loop.time() < deadline:  # noqa: ASYNC110 - no event
+            await asyncio.sleep(0.05)
+        await super().shutdown(sockets)
 
     @override
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:
@@ -82,7 +102,7 @@ async def serve(folder: Path) -> None:
         date_header=wanted.parameters.server is None,
         timeout_keep_alive=IDLE_SECONDS,
     )
-    server = _Server(config)
+    server = _Server(config, settings.drain_seconds)
     tune_interpreter()
     logger.info("Listening on %s, port %d, with metrics on %d", settings.host, *apps)
     with server.capture_signals():  # also while the model unloads

@@ -20,6 +20,8 @@ class ServerSettings(BaseModel):
     http_port: Port = 8080
     metrics_port: Port = 8082
     server_name: str = "sluice"
+    drain_seconds: Annotated[float, Field(ge=0)] = 0
+    """How long open connections can still send a request after a stop signal."""
 
 
 class ModelParameters(BaseModel):
