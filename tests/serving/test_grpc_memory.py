@@ -11,7 +11,7 @@ from mlserver.grpc import dataplane_pb2 as pb
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceResponse
-from sluice_serving import admission, memory_budget
+from sluice_serving import admission, grpc_size, limits, memory_budget
 from sluice_serving.adapter import grpc_limit, patches
 from sluice_serving.memory_budget import MemoryBudget
 from sluice_serving.metrics import Outcome
@@ -157,3 +157,58 @@ def test_a_string_counts_as_two_values():
     assert (
         patches._count_grpc_values(pb.ModelInferRequest.InferInputTensor(contents=contents)) == 20
     )
+
+
+def encode(number, payload):
+    """Return a field that has a length."""
+    size = pb.InferParameter(int64_param=len(payload)).SerializeToString()[1:]
+    return bytes([number << 3 | 2]) + size + payload
+
+
+@pytest.mark.parametrize(
+    ("build", "problem"),
+    [
+        (lambda: encode(5, b"") * 2_000_000, "too many tensors"),
+        (lambda: encode(6, b"") * 2_000_000, "too many tensors"),
+        (lambda: encode(7, b"") * 50_000, ""),
+        (lambda: encode(7, b"") * 200_000, "60,000 fields"),
+        (lambda: encode(5, encode(4, b"") * 200_000), "60,000 fields"),
+        (lambda: encode(5, encode(3, bytes(300_000))), "100,000 values"),
+        (lambda: encode(5, encode(5, encode(3, bytes(300_000)))), "100,000 values"),
+        (lambda: encode(5, encode(5, encode(8, b"") * 200_000)), "100,000 values"),
+        (lambda: encode(5, encode(5, encode(7, bytes(800_000)))), ""),
+        (lambda: encode(5, encode(5, encode(3, b"\xff\xff\x01" * 100_000))), ""),
+        (lambda: encode(5, b"\x2a\x7f" + bytes(9)) + encode(3, bytes(LARGE)), "not a valid"),
+        (lambda: b"\x2a\x7f", "not a valid"),
+    ],
+)
+def test_a_message_is_decoded_only_if_its_contents_are_within_the_limits(
+    run, monkeypatch, build, problem
+):
+    decoded = []
+    for module in (limits, grpc_size):
+        monkeypatch.setattr(module, "MAX_VALUES", 100_000)
+    monkeypatch.setattr(grpc_size, "MAX_FIELDS", 60_000)
+    empty = pb.ModelInferRequest(model_name="loans")
+    decoder = SimpleNamespace(
+        FromString=lambda body: decoded.append(1) or empty, SerializeToString=None
+    )
+    monkeypatch.setattr(pb, "ModelInferRequest", decoder)
+
+    async def scenario(model, channel):
+        model.may_finish.set()
+        call = channel.unary_unary("/inference.GRPCInferenceService/ModelInfer")(build())
+        assert problem in await call.details()
+        assert await call.code() is (StatusCode.INVALID_ARGUMENT if problem else StatusCode.OK)
+        assert (bool(decoded), model.outcomes) == (not problem, [])
+
+    run(scenario)
+
+
+def test_a_stream_is_rejected_before_its_first_message(run):
+    async def scenario(_, channel):
+        call = GRPCInferenceServiceStub(channel).ModelStreamInfer(timeout=20)
+        assert await call.code() is StatusCode.INVALID_ARGUMENT
+        assert "use ModelInfer" in await call.details()
+
+    run(scenario)

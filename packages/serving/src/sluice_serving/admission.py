@@ -5,9 +5,9 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from functools import cache
+from functools import cache, partial
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Protocol, TypeAlias
 from weakref import WeakValueDictionary
 
 from sluice_serving.errors import HttpError
@@ -41,11 +41,56 @@ _PARSED = MemoryBudget(MAX_SHARED_BYTES, HTTPStatus.TOO_MANY_REQUESTS)
 """In bytes of JSON, which takes 6 to 25 times as much memory when it is parsed."""
 _queues = WeakValueDictionary[tuple[str, bool], MemoryBudget]()
 read_limit = cache(read_body_limit)
+Run: TypeAlias = Callable[[], Awaitable[None]]
 
 
-async def handle_in_turn(
+class Caller(Protocol):
+    """The parts of admission that differ between HTTP and gRPC."""
+
+    async def supervise(self, run: Run) -> None:
+        """Run the request, from its first wait to its response."""
+
+    async def require_client(self) -> None:
+        """Raise `DisconnectedError` if the client has left."""
+
+    async def find_judged_model(self) -> Any:
+        """Return the `ServedModel` that must count the request if it ends unparsed, or None."""
+
+
+async def admit(
     handle: Callable[[bytes], Awaitable[None]],
-    check_client: Callable[[], Awaitable[None]],
+    caller: Caller,
+    path: str,
+    body: bytes,
+    encoding: str = "",
+) -> None:
+    """Handle a request once there is memory for it. Set `ARRIVED_AT` first.
+
+    A request that its own model's backlog ends before it is parsed counts as that model's failure.
+
+    Raises:
+        DisconnectedError: The client left while the request waited.
+        HttpError: It cannot wait any longer, or its body is too large.
+    """
+    arrived_at = ARRIVED_AT.get()
+    if len(body) <= MAX_TINY_BYTES and not encoding:
+        run = partial(handle, body)
+    else:
+        run = partial(_handle_in_turn, handle, caller.require_client, path, body, encoding)
+    try:
+        await caller.supervise(run)
+    except (DisconnectedError, HttpError) as error:
+        is_backlog = (
+            not isinstance(error, HttpError) or error.status == HTTPStatus.SERVICE_UNAVAILABLE
+        )
+        if is_backlog and (service := getattr(await caller.find_judged_model(), "service", None)):
+            service.metrics.count(Outcome.FAILED, time.perf_counter() - arrived_at)
+        raise
+
+
+async def _handle_in_turn(
+    handle: Callable[[bytes], Awaitable[None]],
+    check_client: Run,
     path: str,
     body: bytes,
     encoding: str,
@@ -72,17 +117,6 @@ async def handle_in_turn(
         finally:
             if len(body) > MAX_SHARED_BYTES:  # runs before the next request takes its turn
                 asyncio.get_running_loop().call_soon(release_memory)
-
-
-def is_backlog(error: DisconnectedError | HttpError) -> bool:
-    """Return whether a waiting request ended because its own model was too slow."""
-    return not isinstance(error, HttpError) or error.status == HTTPStatus.SERVICE_UNAVAILABLE
-
-
-def count_backlog_failure(model: Any, arrived_at: float) -> None:
-    """Count such a request as a failure, if `model` is a loaded `ServedModel`."""
-    if service := getattr(model, "service", None):
-        service.metrics.count(Outcome.FAILED, time.perf_counter() - arrived_at)
 
 
 def _decompress_within(body: bytes, encoding: str, most: int) -> tuple[bytes, str]:

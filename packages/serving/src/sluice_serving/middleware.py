@@ -10,6 +10,7 @@ import os
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from functools import cache, partial
 from http import HTTPStatus
 from typing import Any, TypeAlias
@@ -22,9 +23,8 @@ from sluice_serving.admission import (
     QUEUED_SECONDS,
     RECEIVED,
     RECEIVED_AT,
-    count_backlog_failure,
-    handle_in_turn,
-    is_backlog,
+    Run,
+    admit,
     read_limit,
 )
 from sluice_serving.agent_connections import CONNECTIONS, MODEL_HEADER
@@ -148,44 +148,39 @@ async def _forward_request(
         ARRIVED_AT.set(arrived := scope.get(RECEIVED_AT, now))
         QUEUED_SECONDS.set(now - arrived)
         handle = partial(_handle_body, app, scope, headers, sender, find_model)
-        if len(body) <= MAX_TINY_BYTES and "content-encoding" not in headers:
-            run = partial(handle, body)
-        else:
-            encoding = headers.get("content-encoding", "")
-            check = partial(_require_client, receive, sender)
-            run = partial(handle_in_turn, handle, check, scope["path"], body, encoding)
-        await _run_counted(run, scope["path"], headers, sender, find_model, size=len(body))
+        caller = _HttpCaller(scope["path"], headers, len(body), receive, sender, find_model)
+        await admit(handle, caller, scope["path"], body, headers.get("content-encoding", ""))
 
 
-async def _run_counted(
-    run: Callable[[], Awaitable[None]],
-    path: str,
-    headers: dict[str, str],
-    sender: ResponseSender,
-    find_model: FindModel,
-    *,
-    size: int,
-) -> None:
-    """Handle a request, and count a failure if its model's backlog ends it before it is parsed."""
-    is_judged = FALLBACK_HEADER not in headers and RECORDS_HEADER not in headers
-    try:
-        if is_judged and MODEL_HEADER in headers:
-            await CONNECTIONS.serve(
-                headers, run, sender.detach if size <= MAX_SMALL_BYTES else None
-            )
+@dataclass(slots=True)
+class _HttpCaller:
+    """A `Caller` whose request can give up its connection to Seldon's agent."""
+
+    path: str
+    headers: dict[str, str]
+    size: int
+    receive: Receive
+    sender: ResponseSender
+    find_model: FindModel
+
+    @property
+    def is_judged(self) -> bool:
+        return FALLBACK_HEADER not in self.headers and RECORDS_HEADER not in self.headers
+
+    async def supervise(self, run: Run) -> None:
+        if MODEL_HEADER in self.headers and self.is_judged:
+            detach = self.sender.detach if self.size <= MAX_SMALL_BYTES else None
+            await CONNECTIONS.serve(self.headers, run, detach)
         else:
             await run()
-    except (DisconnectedError, HttpError) as error:
-        is_counted = is_backlog(error) and is_judged and not sender.has_request
-        found = is_counted and _INFER_PATH.fullmatch(path)
-        model = found and await find_model(found["name"], found["version"])
-        count_backlog_failure(model, ARRIVED_AT.get())
-        raise
 
+    async def require_client(self) -> None:
+        if not self.sender.is_detached:
+            await require_client(self.receive)
 
-async def _require_client(receive: Receive, sender: ResponseSender) -> None:
-    if not sender.is_detached:
-        await require_client(receive)
+    async def find_judged_model(self) -> Any:
+        found = self.is_judged and not self.sender.has_request and _INFER_PATH.fullmatch(self.path)
+        return await self.find_model(found["name"], found["version"]) if found else None
 
 
 async def _handle_body(

@@ -8,25 +8,21 @@ has no room to wait in is rejected, because keeping its place would block small 
 import asyncio
 import time
 import traceback
+from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from types import SimpleNamespace
 from typing import Any
 
-from grpc import StatusCode, aio, stream_unary_rpc_method_handler
+from google.protobuf.message import DecodeError
+from grpc import StatusCode, aio, stream_stream_rpc_method_handler, stream_unary_rpc_method_handler
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
 
 from sluice_serving.adapter.infer_route import find_model, find_served
-from sluice_serving.admission import (
-    ARRIVED_AT,
-    MAX_TINY_BYTES,
-    RECEIVED,
-    count_backlog_failure,
-    handle_in_turn,
-    is_backlog,
-)
-from sluice_serving.errors import HttpError
+from sluice_serving.admission import ARRIVED_AT, RECEIVED, Run, admit
+from sluice_serving.errors import HttpError, RejectedRequestError
+from sluice_serving.grpc_size import MALFORMED, check_message_size
 from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError
 from sluice_serving.limits import read_body_limit
 from sluice_serving.memory_budget import WAIT_SECONDS, MemoryBudget, Share
@@ -34,6 +30,7 @@ from sluice_serving.model_threads import shield_quietly
 from sluice_serving.request_id import FALLBACK_HEADER
 
 _INFER = "/inference.GRPCInferenceService/ModelInfer"
+_STREAM = "/inference.GRPCInferenceService/ModelStreamInfer"
 _READERS = MemoryBudget(2, HTTPStatus.TOO_MANY_REQUESTS)
 """In calls. One more can read for `_LAST_READER_SECONDS`, so slow uploads cannot block the rest."""
 _LAST_READER_SECONDS = 2.0
@@ -79,6 +76,8 @@ class _MemoryInterceptor(aio.ServerInterceptor):  # type: ignore[misc]  # gRPC s
         self._data_plane = data_plane
 
     async def intercept_service(self, continuation: Any, details: Any) -> Any:
+        if details.method == _STREAM:
+            return stream_stream_rpc_method_handler(_reject_stream)
         handler = await continuation(details)
         if details.method != _INFER:
             return handler
@@ -86,66 +85,73 @@ class _MemoryInterceptor(aio.ServerInterceptor):  # type: ignore[misc]  # gRPC s
         return stream_unary_rpc_method_handler(serve, None, handler.response_serializer)
 
 
+async def _reject_stream(_: object, context: Any) -> None:
+    """Reject the call without reading a message, which no budget would cover."""
+    await context.abort(
+        StatusCode.INVALID_ARGUMENT, "streaming is not supported; use ModelInfer instead"
+    )
+
+
 class _Call:
-    """One inference call. It waits in the same queues as an HTTP request."""
+    """One inference call, as a `Caller`. It waits in the same queues as an HTTP request."""
 
     def __init__(self, data_plane: Any, handler: Any) -> None:
         self._data_plane = data_plane
         self._handler = handler
         self._context: Any = None
+        self._model = "", ""
         self._has_ended = False
 
     async def serve(self, _: object, context: Any) -> Any:
         self._context = context
         try:
-            return await self._dispatch(await _read_message(context))
-        except HttpError as error:
-            code, line = _STATUS_CODES[error.status], str(error)
+            # the model continues after a cancellation, so its memory must remain reserved
+            return await shield_quietly(self._infer(await _read_message(context)))
+        except (HttpError, RejectedRequestError, DecodeError) as error:
+            code, line = _describe_error(error)
             traceback.clear_frames(error.__traceback__)  # reference cycles would keep the message
         finally:
             self._has_ended = True
         return await context.abort(code, line)
 
-    async def _dispatch(self, message: bytes) -> Any:
-        if len(message) <= MAX_TINY_BYTES:
-            return await self._infer(message)
-        # the model continues after a cancellation, so its memory must remain reserved
-        return await shield_quietly(self._infer_in_turn(message))
-
     async def _infer(self, message: bytes) -> Any:
-        request = self._handler.request_deserializer(message)
-        return await self._handler.unary_unary(request, self._context)
-
-    async def _infer_in_turn(self, message: bytes) -> Any:
-        response, arrived_at = None, time.perf_counter()
-        token = ARRIVED_AT.set(arrived_at)
+        response, token = None, ARRIVED_AT.set(time.perf_counter())
 
         async def handle(body: bytes) -> None:
             nonlocal response
             ARRIVED_AT.reset(token)  # it would mark the request as HTTP
+            if len(body) > MAX_SMALL_BYTES:
+                await asyncio.to_thread(check_message_size, body)
+            request = self._handler.request_deserializer(body)
             try:
-                response = await self._infer(body)
+                response = await self._handler.unary_unary(request, self._context)
             except aio.BaseError as error:  # the call has ended, and gRPC keeps this error
                 error.__traceback__ = error.__context__ = None
 
-        with Share(RECEIVED) as share:
+        with Share(RECEIVED) as share, suppress(DisconnectedError):
             await _reserve(share, len(message))
-            name, version = _read_model(message)
-            path = f"/v2/models/{name}/infer"
-            try:
-                await handle_in_turn(handle, self._require_client, path, message, "")
-            except (DisconnectedError, HttpError) as error:
-                is_judged = FALLBACK_HEADER not in dict(self._context.invocation_metadata())
-                if is_backlog(error) and is_judged:
-                    model = await find_model(self._data_plane, name, version)
-                    count_backlog_failure(find_served(model), arrived_at)
-                if isinstance(error, HttpError):
-                    raise
+            self._model = _read_model(message)
+            await admit(handle, self, f"/v2/models/{self._model[0]}/infer", message)
         return response
 
-    async def _require_client(self) -> None:
+    async def supervise(self, run: Run) -> None:
+        await run()
+
+    async def require_client(self) -> None:
         if self._has_ended:
             raise DisconnectedError
+
+    async def find_judged_model(self) -> Any:
+        if FALLBACK_HEADER in dict(self._context.invocation_metadata()):
+            return None
+        return find_served(await find_model(self._data_plane, *self._model))
+
+
+def _describe_error(error: Exception) -> tuple[StatusCode, str]:
+    if isinstance(error, HttpError):
+        return _STATUS_CODES[error.status], str(error)
+    is_malformed = isinstance(error, DecodeError)
+    return StatusCode.INVALID_ARGUMENT, MALFORMED if is_malformed else str(error)
 
 
 async def _read_message(context: Any) -> bytes:
