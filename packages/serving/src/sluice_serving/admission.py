@@ -74,7 +74,7 @@ async def admit(
     """
     arrived_at = ARRIVED_AT.get()
     if len(body) <= MAX_TINY_BYTES and not encoding:
-        run = partial(handle, body)
+        run: Run = partial(handle, body)
     else:
         run = partial(_handle_in_turn, handle, caller.require_client, path, body, encoding)
     try:

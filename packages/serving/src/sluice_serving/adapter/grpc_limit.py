@@ -14,7 +14,7 @@ from http import HTTPStatus
 from types import SimpleNamespace
 from typing import Any
 
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError  # type: ignore[import-untyped]  # no stubs
 from grpc import StatusCode, aio, stream_stream_rpc_method_handler, stream_unary_rpc_method_handler
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
