@@ -1,10 +1,13 @@
 """Change topics of a real broker, compared with the table whose changes they record."""
 
 import random
+from concurrent.futures import Future
 from contextlib import closing
 
 import pytest
 import yaml
+from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka.admin import AdminClient
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ContractError
 from sluice_components.ingest.reader import read_source
@@ -217,6 +220,17 @@ def test_existing_project_reads_every_record_and_warns(broker, tmp_path, policy,
         "", source, [], [{"name": "age", "type": "integer"}], str(tmp_path / "raw")
     )
     assert (found["rows"], text in found["warnings"][0]) == (300, True)
+
+
+def test_a_user_who_cannot_read_the_cleanup_policy_gets_a_warning(broker, tmp_path, monkeypatch):
+    """The shared broker has no ACLs, so the test supplies its refusal."""
+    source, refusal = {"path": write_customers(broker).path}, Future()
+    refusal.set_exception(KafkaException(KafkaError(KafkaError.TOPIC_AUTHORIZATION_FAILED)))
+    monkeypatch.setattr(AdminClient, "describe_configs", lambda *_, **__: {"topic": refusal})
+    found = ingest_plain(
+        "", source, [], [{"name": "age", "type": "integer"}], str(tmp_path / "raw")
+    )
+    assert "DescribeConfigs" in found["warnings"][0]
 
 
 def write_orders(broker, hours_ahead=0):

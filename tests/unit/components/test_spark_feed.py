@@ -1,9 +1,11 @@
 """The parts of Structured Streaming that need no cluster. See tools/bench/streams/features.py."""
 
 import pyarrow as pa
-from sluice_components.materialize.spark_feed import _decode, build_options
+import pytest
+from sluice_components.materialize.spark_feed import _decode, build_options, describe_exposure
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
+from sluice_components.project.spark import SparkSettings
 from sluice_topics.address import Topic
 from support.features.oracle import make_spec
 
@@ -16,6 +18,25 @@ def test_spark_reads_committed_records_with_the_same_login():
     assert options["kafka.isolation.level"] == "read_committed"
     assert options["kafka.security.protocol"] == "SASL_SSL"
     assert options["kafka.sasl.jaas.config"].endswith(r'username="analyst" password="a\"b\\";')
+
+
+@pytest.mark.parametrize(
+    ("address", "is_exposed"),
+    [
+        ("sc://spark:15002", True),
+        ("sc://localhost.example/;use_ssl=false", True),
+        ("sc://spark:443/;use_ssl=True", False),
+        ("sc://spark/;token=$SPARK_TOKEN", False),
+        ("sc://localhost:15002", False),
+    ],
+)
+def test_a_password_that_would_travel_without_tls_gets_a_warning(address, is_exposed):
+    login = {"SLUICE_KAFKA_USERNAME": "analyst", "SLUICE_KAFKA_PASSWORD": "sesame"}
+    settings, topic = SparkSettings(address=address), Topic.parse(TOPIC)
+    assert (
+        "use_ssl=true" in describe_exposure(build_options(topic, login), settings)
+    ) == is_exposed
+    assert not describe_exposure(build_options(topic, {}), settings)
 
 
 def test_a_task_returns_rows_skipped_records_and_the_next_offset():

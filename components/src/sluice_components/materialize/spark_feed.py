@@ -5,7 +5,9 @@ job's write to that store makes a batch count.
 """
 
 import json
+import logging
 import os
+import re
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -34,6 +36,12 @@ _COLUMNS: Final = (
     "unix_millis(timestamp) AS milliseconds",
     "headers",
 )
+_SECRETS: Final = frozenset({"kafka.sasl.jaas.config", "kafka.ssl.keystore.key"})
+_PROTECTED: Final = re.compile(
+    r"^sc://(localhost|127\.0\.0\.1|\[::1\])([:/]|$)|;use_ssl=(?i:true)(;|$)|;token="
+)
+"""PySpark also uses TLS if there is a token."""
+logger: Final = logging.getLogger("sluice")
 _Piece = tuple[Events, Offsets]
 
 
@@ -45,6 +53,8 @@ class SparkFeed:
         with explain_topic_errors(view):
             self._nothing = EventReader(view).read([])
             self._options = build_options(self._topic, os.environ)
+        if warning := describe_exposure(self._options, settings):
+            logger.warning("view %s: %s", view.spec.name, warning)
         self._session = SparkSession(settings)
         self._stream: Stream | None = None
         self._offsets, self._pieces = Offsets(), deque[_Piece]()
@@ -120,6 +130,16 @@ def build_options(topic: Topic, environment: Mapping[str, str]) -> dict[str, str
             found |= {theirs: ours[name], f"ssl.{store}.type": "PEM"}
     options = {f"kafka.{name}": value for name, value in found.items()}
     return options | {"maxOffsetsPerTrigger": str(TRIGGER_RECORDS), "failOnDataLoss": "true"}
+
+
+def describe_exposure(options: Mapping[str, str], settings: SparkSettings) -> str:
+    """Return a warning if secrets in the options would cross the network unencrypted, or ""."""
+    if _SECRETS.isdisjoint(options) or _PROTECTED.search(settings.address):
+        return ""
+    return (
+        f"the Kafka password or private key is sent to {settings.title} without TLS; put a TLS"
+        " proxy in front of Spark Connect, and add /;use_ssl=true to its address"
+    )
 
 
 @dataclass(frozen=True, slots=True)

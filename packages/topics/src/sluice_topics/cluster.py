@@ -113,14 +113,14 @@ class Cluster:
         topic_id = str(found.topic_id).replace("+", "-").replace("/", "_")
         return TopicState(id=topic_id, offsets=offsets)
 
-    def is_compacted(self, topic: str) -> bool:
-        """Return whether a topic is compacted, or False if its configuration cannot be read."""
+    def is_compacted(self, topic: str) -> bool | None:
+        """Return whether a topic is compacted, or None if its configuration cannot be read."""
         wanted = [ConfigResource("topic", topic)]
         (pending,) = self._admin.describe_configs(wanted, request_timeout=self._timeout).values()
         try:
             return "compact" in (self._wait(pending, topic)["cleanup.policy"].value or "")
         except (TopicError, KeyError):  # it needs a permission that reading does not
-            return False
+            return None
 
     def find_offsets(
         self, topic: str, partitions: Iterable[int], milliseconds: int

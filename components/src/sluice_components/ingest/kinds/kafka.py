@@ -61,6 +61,10 @@ _LOST_VERSIONS: Final = (
     "then reveal which keys changed later; set the topic's `min.compaction.lag.ms` to cover the "
     "training period"
 )
+_UNKNOWN_COMPACTION: Final = (
+    "cannot read whether {} is compacted, which could leak the target; grant the Kafka user the "
+    "`DescribeConfigs` permission on the topic"
+)
 _LOST_ROWS: Final = (
     "{} is not read from offset 0, so the rows that last changed earlier are missing; keep the "
     "topic's records longer, or take a new snapshot"
@@ -118,7 +122,7 @@ def detect_changes(source: Source) -> ChangeFormat | None:
     return "upsert" if has_keys and has_updates else "append" if "append" in found else None
 
 
-def _is_compacted(topic: Topic) -> bool:
+def _is_compacted(topic: Topic) -> bool | None:
     return Cluster(topic.brokers, os.environ).is_compacted(topic.name)
 
 
@@ -285,14 +289,19 @@ class _Scan:
 
     def _check_changes(self) -> Iterator[tuple[str, str]]:
         source, topic = self._source, self._topic
+        is_compacted = (
+            _is_compacted(topic) if source.changes is None or source.has_updates else False
+        )
         if source.changes is None and self._builder.detected == "debezium":
             yield "", _READ_AS_ROWS.format(topic, "has Debezium events", "debezium")
-        elif source.changes is None and ("Tombstone" in self._skipped or _is_compacted(topic)):
+        elif source.changes is None and ("Tombstone" in self._skipped or is_compacted):
             yield "", _READ_AS_ROWS.format(topic, "is compacted or has tombstones", "upsert")
-        elif source.has_updates and _is_compacted(topic):
+        elif source.has_updates and is_compacted:
             yield REPLACED_AT, _LOST_VERSIONS.format(topic)  # only a view reads this column
         elif source.has_updates and any(first for first, _ in self._version.ranges.values()):
             yield "", _LOST_ROWS.format(topic)
+        if is_compacted is None:
+            yield REPLACED_AT if source.has_updates else "", _UNKNOWN_COMPACTION.format(topic)
 
     def _locate(self, record: Skipped) -> str:
         return (
