@@ -66,6 +66,13 @@ def build_objects() -> Iterator[Object]:
     yield _build("Secret", "sluice-ledger", data=_encode(tokens))
 
 
+def build_gateway(*, replicas: int) -> Object:
+    """Return the gateway's Deployment, with the labels of the chart."""
+    template = {"metadata": {"labels": {"app.kubernetes.io/component": "gateway"}}}
+    spec = {"replicas": replicas, "template": template}
+    return _build("Deployment", "sluice-gateway", "seldon", spec=spec)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForwardedInstallation:
     """The API server, and a user's terminal in a folder."""

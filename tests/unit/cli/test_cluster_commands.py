@@ -52,6 +52,7 @@ from sluice_pipelines.verification import Verification
 from support.cli.forwarded_installation import (
     NAMESPACE,
     ForwardedInstallation,
+    build_gateway,
     build_objects,
     serve_wsgi,
 )
@@ -603,6 +604,23 @@ def test_rollout_init_writes_a_manifest_for_the_cluster(trained, tmp_path, acces
     assert (spec.model.uri, spec.access is None) == (f"models:/{MODEL}/1", access == "open")
     succeed(trained, f"apply -f {MODEL}.yaml --context tests")
     assert trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, MODEL)
+
+
+def test_with_two_gateways_drafts_have_two_replicas_and_one_gets_a_warning(trained, tmp_path):
+    file, apply = tmp_path / f"{MODEL}.yaml", f"apply -f {MODEL}.yaml -n shop"
+    succeed(trained, f"rollout init {MODEL} -n shop")
+    assert load(file).spec.model.replicas is None
+    assert "drain" not in succeed(trained, apply).stderr
+    trained.api.add([build_gateway(replicas=2)], NAMESPACE)
+    assert "set spec.model.replicas to 2" in succeed(trained, apply).stderr
+    for options in (
+        "--url http://old.invalid/a --request [[1]] --response [2] --objective amount",
+        "",
+    ):
+        file.unlink()
+        succeed(trained, f"rollout init {MODEL} -n shop {options}")
+        assert load(file).spec.model.replicas == 2
+    assert "drain" not in succeed(trained, apply).stderr
 
 
 def test_rollout_init_stores_the_sample_of_a_server_in_the_cluster(trained, registry, tmp_path):

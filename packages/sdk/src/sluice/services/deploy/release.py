@@ -43,6 +43,7 @@ from sluice.services.policy.deployment_file import (
     build_default_gate,
     build_spec,
     check_batch_option,
+    draft_replicas,
     inspect_cluster,
     report_draft,
 )
@@ -304,7 +305,9 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
-    model = {"uri": release.uri, "digest": digest or None}
+    model: dict[str, Any] = {"uri": release.uri, "digest": digest or None}
+    if not request.policy.get("autoscaling"):
+        model["replicas"] = draft_replicas(place.registry.installation, is_batch=request.is_batch)
     spec = _merge_spec({**spec, "model": model}, request.policy)
     wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
     announce = (lambda one: inform(f"{one} created")) if target.traits.is_shared else lambda _: None

@@ -31,6 +31,7 @@ from sluice.services.policy.canary_policy import build_canary_gate
 from sluice.services.policy.deployment_file import (
     SERVICE_GATES,
     build_default_gate,
+    draft_replicas,
     format_gate,
     format_next_steps,
     inspect_cluster,
@@ -120,6 +121,7 @@ def format_manifest(
         )
     with choose_installation(target).open_services() as services:
         namespace, needs_token = inspect_cluster(services)
+        replicas = draft_replicas(services)
     is_feedback = server.objective == ServerGoal.FEEDBACK
     if server.log_only and not is_feedback:
         spec = draft_log_spec(server, labels, has_labels=has_labels)
@@ -143,6 +145,7 @@ def format_manifest(
             target, name, server, partial(build, has_labels=has_labels, labels=labels)
         )
     model = admit_callers(model, has_access=needs_token)
+    model = {**model, "replicas": replicas} if replicas else model
     if server.image and is_governed(open_rollouts(target), {}):
         model = {**model, "digest": model["image"].partition("@")[2]}
     gates = (gate, *gate.companions)

@@ -21,6 +21,7 @@ from sluice_package.segments import read_segments
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.registry import Registry
+from sluice.services.installation.replicas import read_needed_replicas
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.policy.default_policy import (
@@ -47,7 +48,7 @@ kind: ModelDeployment
 metadata: {{{metadata}}}
 spec:
 {model_comment}
-  model: {{uri: {uri}{digest}}}
+  model: {{uri: {uri}{digest}{replicas}}}
 {retraining}"""
 _PINNED: Final = """\
   # To roll out a new version, change {pinned} and apply the file again.
@@ -156,6 +157,7 @@ def write_deployment(
             is_pinned = not retrained and is_governed(open_rollouts(target), {})
             digest, rows = package.digest if is_pinned else "", count_rows(package)
         namespace, needs_token = inspect_cluster(registry.installation)
+        replicas = draft_replicas(registry.installation, is_batch=is_batch)
     text = format_deployment(
         name,
         retrained.uri if retrained else uri,
@@ -163,6 +165,7 @@ def write_deployment(
         digest=digest,
         file=file,
         namespace=namespace,
+        replicas=replicas,
         needs_token=needs_token,
         has_labels=has_labels,
         is_batch=is_batch,
@@ -256,6 +259,7 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
     digest: str = "",
     file: Path = Path(),
     namespace: str = "",
+    replicas: int | None = None,
     needs_token: bool = False,
     has_labels: bool = True,
     is_batch: bool = False,
@@ -275,6 +279,7 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
         metadata=f'name: {name}, namespace: "{namespace}"' if namespace else f"name: {name}",
         usage=(_IN_CLUSTER if namespace else _ANYWHERE).format(file=shown, where=where),
         uri=uri,
+        replicas=f", replicas: {replicas}" if replicas else "",
         digest=f', digest: "{digest}"' if digest else "",
         model_comment=_FOLLOWING if retraining else _PINNED.format(name=name, pinned=pinned),
         retraining=retraining,
@@ -311,6 +316,14 @@ def inspect_cluster(services: "ClusterServices | None") -> tuple[str, bool]:
     settings = services.operator_settings
     is_required = settings is None or settings.get("SLUICE_REQUIRE_ACCESS") == "true"
     return services.namespace, is_required
+
+
+def draft_replicas(services: "ClusterServices | None", *, is_batch: bool = False) -> int | None:
+    """Return `model.replicas` for a new deployment, or None if the default is enough."""
+    if services is None or is_batch:
+        return None
+    needed = read_needed_replicas(services.api, services.namespace)
+    return needed if needed > 1 else None
 
 
 def _format_comment(text: str) -> str:

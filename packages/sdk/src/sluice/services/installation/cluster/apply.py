@@ -24,7 +24,9 @@ from sluice.services.installation.governance_objects import (
     delete_governance_object,
 )
 from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.installation.replicas import describe_single_replica, read_needed_replicas
 from sluice.services.installation.target import Target, name_namespace
+from sluice.services.messages.notices import warn
 
 _Document = ModelDeployment | Template | GovernanceObject
 _KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
@@ -58,6 +60,10 @@ def apply_documents(
     for document in documents:
         _store(objects, document)
         on_applied(f"{document.kind.lower()}/{document.metadata.name}")
+    for one in wanted.deployments:
+        problem = describe_single_replica(one.spec.model_dump(mode="json", by_alias=True))
+        if problem and read_needed_replicas(objects.api, objects.namespace) > 1:
+            warn(f"{one.metadata.name}: {problem}")
     return target
 
 
