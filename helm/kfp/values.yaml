@@ -22,6 +22,10 @@ global:
   # access, such as Argo CD. The chart then fails instead of generating a new password on every
   # render.
   generatePasswords: true
+  # Omit the user and group IDs of all Pods, for clusters that assign them, such as OpenShift.
+  omitUserIds: false
+  # Make the gateway, the front proxy and MLflow listen on IPv6. The nodes must support it.
+  ipv6: false
 # Name of the chart's objects. Defaults to RELEASE-CHART.
 fullnameOverride: ''
 # Image pull Secrets.

@@ -13,6 +13,7 @@ from sluice_pipelines.manifest import (
     manifest_objects,
     write_pipeline,
 )
+from sluice_pipelines.pod.spec import _security_context
 from sluice_pipelines.settings import MOST_PARALLEL, ClusterSettings
 from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
@@ -205,6 +206,15 @@ def test_every_step_has_a_timeout_a_non_root_user_and_writable_storage(platform)
         assert one["securityContext"]["runAsNonRoot"] is True, name
         assert one["securityContext"]["runAsUser"] == "65532", name
         assert one["emptyDirMounts"] == [{"mountPath": "/tmp", "volumeName": "tmp"}], name
+
+
+def test_steps_have_no_user_id_if_the_cluster_assigns_one(project):
+    found = documents(project, cluster_with(omit_user_ids=True))[1]["platforms"]["kubernetes"]
+    for one in found["deploymentSpec"]["executors"].values():
+        assert _security_context(one["securityContext"]).keys() == {
+            "runAsNonRoot",
+            "seccompProfile",
+        }
 
 
 def test_a_step_gets_only_the_secrets_that_it_needs(platform):

@@ -36,6 +36,7 @@ OperatorSettings: Any = settings_part(
         "kubeconfig",
         "bind",
         "backend",
+        "gateway_ipv6",
         "gateway_namespaces",
         "require_access",
         "ledger_token_file",

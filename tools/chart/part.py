@@ -63,6 +63,10 @@ class Global(Part):
     """Generate passwords when no Secret is specified. Disable it for tools that render without
     cluster access, such as Argo CD. The chart then fails instead of generating a new password on
     every render."""
+    omit_user_ids: bool = False
+    """Omit the user and group IDs of all Pods, for clusters that assign them, such as OpenShift."""
+    ipv6: bool = False
+    """Make the gateway, the front proxy and MLflow listen on IPv6. The nodes must support it."""
 
 
 class Image(Part):

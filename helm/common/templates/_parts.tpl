@@ -37,11 +37,17 @@ app.kubernetes.io/part-of: sluice
 {{- end }}
 
 {{- /* sluice.image (list $ IMAGE): the full image reference. Its registry is the first that is set of
-       global.sluiceImageRegistry (for Sluice's images only), global.imageRegistry and its own. */ -}}
+       global.sluiceImageRegistry (for Sluice's images only), global.imageRegistry and its own. Otherwise, other
+       projects' images get Docker Hub's, because CRI-O rejects short names. Sluice's are not published there. */ -}}
 {{- define "sluice.image" -}}
 {{- $root := index . 0 }}{{- $image := index . 1 }}{{- $global := default dict $root.Values.global }}
 {{- $isOurs := regexMatch "(^|/)sluice-(components|ledger|mlflow|operator|serving|serving-v1)$" $image.repository }}
-{{- with coalesce (and $isOurs $global.sluiceImageRegistry) $global.imageRegistry $image.registry }}{{ . }}/{{ end }}
+{{- with coalesce (and $isOurs $global.sluiceImageRegistry) $global.imageRegistry $image.registry }}{{ . }}/
+{{- else }}
+{{- if not (or $isOurs (regexMatch "^([^/]*[.:][^/]*|localhost)/" $image.repository)) }}docker.io/
+{{- if not (contains "/" $image.repository) }}library/{{ end }}
+{{- end }}
+{{- end }}
 {{- $image.repository }}
 {{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ default $root.Chart.AppVersion $image.tag }}{{ end }}
 {{- end }}
@@ -50,6 +56,13 @@ app.kubernetes.io/part-of: sluice
        can be that of another project, so the tag is the chart's version without the +REVISION that Flux appends. */ -}}
 {{- define "sluice.componentsImage" -}}
 {{- include "sluice.image" (list . (dict "repository" "sluice-components" "tag" (splitList "+" .Chart.Version | first))) -}}
+{{- end }}
+
+{{- /* sluice.listener (list $ PORT): the address of an Envoy listener. Envoy exits if it cannot bind to IPv6. */ -}}
+{{- define "sluice.listener" -}}
+{{- $address := dict "address" "0.0.0.0" "port_value" (index . 1) }}
+{{- if ((index . 0).Values.global).ipv6 }}{{ $address = merge (dict "address" "::" "ipv4_compat" true) $address }}{{ end }}
+{{- dict "socket_address" $address | toJson }}
 {{- end }}
 
 {{- /* sluice.pod (list $ ACCOUNT UID): the common Pod spec. Service links are disabled, because variables such as
@@ -67,9 +80,11 @@ imagePullSecrets:
 {{- end }}
 securityContext:
   runAsNonRoot: true
+  {{- if not ($root.Values.global).omitUserIds }}
   runAsUser: {{ $user }}
   runAsGroup: {{ $user }}
   fsGroup: {{ $user }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- with $root.Values.pod }}

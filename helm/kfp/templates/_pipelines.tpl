@@ -3,6 +3,7 @@
 {{- $image := default (include "sluice.componentsImage" .) .Values.pipelines.image }}
 {{- $pullSecrets := concat .Values.imagePullSecrets (default list ((.Values.global).imagePullSecrets)) | uniq }}
 {{- $settings := dict "image" $image "pull_secrets" $pullSecrets "steps" .Values.pipelines.steps "claims" .Values.pipelines.claims -}}
+{{- if (.Values.global).omitUserIds }}{{ $_ := set $settings "omit_user_ids" true }}{{ end -}}
 {{ include "sluice.pod" (list . (printf "%s-pipelines" (include "sluice.fullname" .)) 65532) }}
 restartPolicy: OnFailure
 containers:

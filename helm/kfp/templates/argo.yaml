@@ -29,7 +29,9 @@ data:
       limits: {cpu: 500m, memory: 256Mi}
     securityContext:
       {{- include "sluice.containerSecurity" . | nindent 6 }}
+      {{- if not (.Values.global).omitUserIds }}
       runAsUser: 65532
+      {{- end }}
   workflowDefaults: |
     spec:
       ttlStrategy: {secondsAfterCompletion: 3600}

@@ -61,7 +61,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [mlflow, server]
           args:
-            - --host=0.0.0.0
+            - {{ if (.Values.global).ipv6 }}"--host=::"{{ else }}--host=0.0.0.0{{ end }}
             - --port=5000
             - --workers={{ .Values.workers }}
             - --backend-store-uri={{ $database }}

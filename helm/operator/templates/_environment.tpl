@@ -15,6 +15,10 @@
 - name: SLUICE_BACKEND
   value: {{ .Values.global.backend }}
 {{- end }}
+{{- if and (.Values.global).ipv6 .Values.gateway.enabled }}
+- name: SLUICE_GATEWAY_IPV6
+  value: "true"
+{{- end }}
 {{- if .Values.gateway.requireAccess }}
 - name: SLUICE_REQUIRE_ACCESS
   value: "true"

@@ -38,7 +38,7 @@ template:
         command: [python, -m, sluice_streams]
         env:
           - {name: OMP_NUM_THREADS, value: "1"}
-          - {name: SLUICE_STREAM_HOST, value: 0.0.0.0}
+          - {name: SLUICE_STREAM_HOST, value: "::"}
           - {name: SLUICE_STREAM_PORT, value: "8080"}
           - {name: SLUICE_STREAM_MODEL_URL, value: {{ quote $own.modelUrl }}}
           - {name: SLUICE_LOG_FORMAT, value: {{ $.Values.settings.logFormat }}}

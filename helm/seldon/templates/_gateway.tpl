@@ -27,6 +27,12 @@ To prevent this, set networkPolicy.enabled in the seldon chart. See docs/operati
 {{- end }}
 {{- end }}
 
+{{- /* seldon.plainListener: the client listener of a gateway without an operator, as JSON. */ -}}
+{{- define "seldon.plainListener" -}}
+{{- $listener := (.Files.Get "files/gateway.json" | fromJson).listener }}
+{{- set $listener "address" (include "sluice.listener" (list . 9000) | fromJson) | toJson }}
+{{- end }}
+
 {{- /* Envoy's bootstrap configuration. The client listener, with routes and retries, is built in
        sluice_operator/gateway/. */ -}}
 {{- define "seldon.gatewayConfig" -}}
@@ -93,11 +99,11 @@ static_resources:
               - endpoint: {address: *admin}
   listeners:
     {{- if not (include "seldon.gatewayEnforces" .) }}
-    - {{ toJson $defaults.listener }}
+    - {{ include "seldon.plainListener" . }}
     {{- end }}
     # Expose two admin endpoints, for Prometheus and the operator.
     - name: status
-      address: {socket_address: {address: 0.0.0.0, port_value: 9003}}
+      address: {{ include "sluice.listener" (list . 9003) }}
       filter_chains:
         - filters:
             - name: envoy.filters.network.http_connection_manager

@@ -23,9 +23,11 @@ imagePullSecrets:
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
+  {{- if not (.Values.global).omitUserIds }}
   runAsUser: {{ .Values.pod.runAsUser | int }}
   runAsGroup: {{ .Values.pod.runAsUser | int }}
   fsGroup: {{ .Values.pod.runAsUser | int }}
+  {{- end }}
   seccompProfile: {type: RuntimeDefault}
 {{- with .Values.pod.nodeSelector }}
 nodeSelector: {{- toYaml . | nindent 2 }}

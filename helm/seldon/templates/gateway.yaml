@@ -61,7 +61,7 @@ spec:
           imagePullPolicy: {{ .Values.gateway.image.pullPolicy }}
           workingDir: /tmp
           {{- if include "seldon.gatewayEnforces" . }}
-          {{- $listener := set (.Files.Get "files/gateway.json" | fromJson).listener "@type" "type.googleapis.com/envoy.config.listener.v3.Listener" }}
+          {{- $listener := set (include "seldon.plainListener" . | fromJson) "@type" "type.googleapis.com/envoy.config.listener.v3.Listener" }}
           command: [sh, -c, {{ .Files.Get "files/gateway.sh" | quote }}, gateway]
           env:
             - {name: OPERATOR_FILES, value: /etc/sluice/gateway}

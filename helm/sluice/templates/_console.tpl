@@ -50,7 +50,7 @@
 {{- define "console.environment" -}}
 {{- $hosts := .Values.front.hosts }}{{- $operator := .Values.operator }}
 {{- $plain := dict
-  "SLUICE_CONSOLE_BIND" "0.0.0.0"
+  "SLUICE_CONSOLE_BIND" "::"
   "SLUICE_CONSOLE_HOST" $hosts.console
   "SLUICE_CONSOLE_ISSUER" .Values.front.login.issuer
   "SLUICE_CONSOLE_NAMESPACE" .Release.Namespace

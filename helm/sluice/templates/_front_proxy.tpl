@@ -11,7 +11,7 @@
 static_resources:
   listeners:
     - name: front
-      address: {socket_address: {address: 0.0.0.0, port_value: 8080}}
+      address: {{ include "sluice.listener" (list (dict "Values" $front) 8080) }}
       per_connection_buffer_limit_bytes: 65536
       filter_chains:
         - filters:

@@ -30,6 +30,7 @@ data:
 {{- /* What `sluice train --namespace` needs to know: the defaults for cluster.yaml, and where to upload sources. */}}
 {{- $settings := dict "image" (include "sluice.componentsImage" .) }}
 {{- with .Values.global.imagePullSecrets }}{{ $_ := set $settings "pull_secrets" . }}{{ end }}
+{{- if .Values.global.omitUserIds }}{{ $_ := set $settings "omit_user_ids" true }}{{ end }}
 {{- if .Values.ledger.enabled }}
 {{- $_ := set $settings "ledger_secret" (default (printf "%s-ledger" .Release.Name) .Values.ledger.tokens.existingSecret) }}
 {{- end }}

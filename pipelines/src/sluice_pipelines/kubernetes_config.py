@@ -169,7 +169,8 @@ def _set_environment(task: Any, step: str, settings: ClusterSettings) -> None:
 
 
 def _set_volumes(task: Any, settings: ClusterSettings) -> None:
-    kubernetes.set_security_context(task, run_as_user=USER, run_as_group=USER, run_as_non_root=True)
+    user = None if settings.omit_user_ids else USER
+    kubernetes.set_security_context(task, run_as_user=user, run_as_group=user, run_as_non_root=True)
     kubernetes.empty_dir_mount(task, volume_name="tmp", mount_path="/tmp")  # noqa: S108
     for path, claim in settings.claims.items():
         kubernetes.mount_pvc(task, pvc_name=claim, mount_path=path)

@@ -113,6 +113,8 @@ class ClusterSettings(Section):
     """For `sluice train --pods`: claim that is mounted at `outputs` of that command's workspace."""
     pull_secrets: tuple[Name, ...] = ()
     """Image pull secrets for the registry of the image."""
+    omit_user_ids: bool = False
+    """Let the cluster assign the user and group IDs of the Pods, as OpenShift does."""
     notify: Notification | None = Notification()
     """Notifications to send when a run ends. `null` disables them."""
     deploy: Deployment | None = None

@@ -77,6 +77,12 @@ def find_limit(target: DeploymentTarget, autoscalers: Iterable[Object]) -> Scali
 
 def _describe_failure(name: str, condition: Object) -> ScalingLimit:
     cause = str(condition.get("message", ""))
+    if "scaledObject name is not specified" in cause:
+        return ScalingLimit(
+            reason="MetricUnavailable",
+            message=f"HorizontalPodAutoscaler {name} cannot scale, because KEDA provides this"
+            " cluster's external metrics; replace spec.autoscaling with model.replicas",
+        )
     if condition.get("reason") == "FailedGetExternalMetric":
         return ScalingLimit(
             reason="MetricUnavailable",

@@ -152,6 +152,7 @@ class Operator:
             notify=self.queue.add,
             has_user_counts=self._has_user_counts,
             has_seldon=self.settings.has_seldon,
+            has_ipv6=self.settings.gateway_ipv6,
             loaded=built.loaded_routes,
         )
         receivers = self.settings.receivers_file

@@ -91,6 +91,8 @@ class Settings(PrometheusSettings):
     """The installed backends. With `Both`, each deployment's `spec.backend.type` chooses one."""
     gateway_namespaces: StringList = ()
     """Watched namespaces whose gateway the operator configures, separated by commas."""
+    gateway_ipv6: bool = False
+    """Make gateways listen on IPv6 as well as IPv4."""
     require_access: bool = False
     """Make gateways reject requests for any model whose deployment has no `spec.access`."""
     require_unique_names: bool = False
@@ -120,8 +122,8 @@ class Settings(PrometheusSettings):
     """Port for liveness and readiness probes (`/healthz`, `/readyz`); 0 selects a free port."""
     metrics_port: Port = 8080
     """Port for the operator's own metrics (`/metrics`); 0 selects a free port."""
-    bind: str = "0.0.0.0"  # noqa: S104 - a Pod's probes and scrapes come from outside of it
-    """Address that the health, metrics and verdict ports bind to."""
+    bind: str = "::"
+    """Address that the health, metrics and verdict ports bind to. `::` includes IPv4."""
     log_format: Literal["json", "text"] = "json"
     """Format of log lines."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"

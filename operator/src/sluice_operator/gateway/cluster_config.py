@@ -41,13 +41,17 @@ class GatewayConfig:
 
 
 def build_config(
-    hosts: Mapping[str, HostSettings], *, require_access: bool, has_seldon: bool = True
+    hosts: Mapping[str, HostSettings],
+    *,
+    require_access: bool,
+    has_seldon: bool = True,
+    has_ipv6: bool = False,
 ) -> GatewayConfig:
     """Build the gateway configuration. Equal settings produce identical bytes."""
     routes = build_routes(hosts, require_access=require_access, has_seldon=has_seldon)
     archive, versions = io.BytesIO(), set()
     with tarfile.open(fileobj=archive, mode="w") as tar:
-        for name, resources in _build_resources(hosts, routes).items():
+        for name, resources in _build_resources(hosts, routes, has_ipv6=has_ipv6).items():
             text = json.dumps(resources, separators=(",", ":"))
             version = hashlib.sha256(text.encode()).hexdigest()[:16]
             versions.add(version)
@@ -64,16 +68,21 @@ def build_plain_listener() -> Json:
     return _build_listener((), (), {"route_config": build_plain_routes()})
 
 
-def _build_resources(hosts: Mapping[str, HostSettings], routes: Json) -> dict[str, list[Json]]:
+def _build_resources(
+    hosts: Mapping[str, HostSettings], routes: Json, *, has_ipv6: bool
+) -> dict[str, list[Json]]:
     policies = {name: one.policy for name, one in hosts.items() if one.policy}
     upstreams = (one.upstreams for _, one in sorted(hosts.items()) if one.upstreams)
     servers = [cluster for one in upstreams for cluster in build_upstream_clusters(one)]
     filters = access.build_filter_files(policies)
+    listener = _build_enforcing_listener()
+    if has_ipv6:
+        listener["address"]["socket_address"] |= {"address": "::", "ipv4_compat": True}
     return {
         **{f"filter-{name}": file["resources"] for name, file in filters.items()},
         "clusters": [*build_jwks_clusters(policies), *servers],
         "routes": [build_typed("envoy.config.route.v3.RouteConfiguration", **routes)],
-        "listeners": [build_typed(LISTENER, **_build_enforcing_listener())],
+        "listeners": [build_typed(LISTENER, **listener)],
     }
 
 

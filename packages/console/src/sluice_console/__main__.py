@@ -4,6 +4,7 @@ import logging
 import os
 import signal
 import sys
+from contextlib import suppress
 from typing import Final
 
 import uvicorn
@@ -11,6 +12,7 @@ from sluice.services.installation.cluster.pod_sessions import PodSessions
 from sluice.services.installation.registry import find_user_registry
 from sluice.services.installation.target import Backends
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice_base.listening import listen
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -42,10 +44,8 @@ def main() -> int:
     # uvicorn raises the signal again after a graceful shutdown, which is not a failure.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     tune_process()
-    uvicorn.run(
+    config = uvicorn.Config(
         _add_health(app),
-        host=settings.bind,
-        port=settings.port,
         log_config=None,
         access_log=False,  # the front logs each request with its user
         server_header=False,
@@ -55,7 +55,15 @@ def main() -> int:
         h11_max_incomplete_event_size=_MAX_HEADER_BYTES,
         timeout_graceful_shutdown=_SHUTDOWN_SECONDS,
     )
-    return 0
+    try:
+        listener = listen(settings.bind, settings.port)
+    except OSError as error:
+        sys.stderr.write(f"cannot listen on {settings.bind}, port {settings.port}: {error}\n")
+        return 1
+    server = uvicorn.Server(config)
+    with suppress(KeyboardInterrupt):
+        server.run([listener])
+    return 0 if server.started else 1
 
 
 def build_app(settings: Settings) -> ASGIApp:

@@ -30,7 +30,7 @@ from sluice_serving.mlflow_artifacts import SCHEME, copy_artifacts
 from sluice_serving.settings import TUNING
 
 PACKAGE, MODEL_SETTINGS, COMPLETE = "package", "model-settings.json", ".complete"
-SERVER = {"host": "0.0.0.0", "http_port": 9000, "metrics_port": 8082, "drain_seconds": 3}  # noqa: S104
+SERVER = {"host": "::", "http_port": 9000, "metrics_port": 8082, "drain_seconds": 3}
 """The gateway closes a connection that has been idle for 2 seconds."""
 BESIDE_IMAGE = SERVER | {"http_port": 29000, "metrics_port": 29082}
 """Servers such as MLServer and TorchServe use the usual ports themselves."""

@@ -9,11 +9,16 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from sluice_base.listening import DualStackServer
 from typing_extensions import override
 
 from sluice_streams.host import Host
 
 _JSON = "application/json"
+
+
+class _Server(DualStackServer, ThreadingHTTPServer):
+    pass
 
 
 def build_response(host: Host, path: str) -> tuple[HTTPStatus, str, bytes]:
@@ -48,7 +53,7 @@ def serve_status(host: Host, address: tuple[str, int]) -> Generator[None]:
         def log_message(self, format: str, *args: Any) -> None:
             """Suppress the access log, because probes arrive every few seconds."""
 
-    with ThreadingHTTPServer(address, Handler) as server:
+    with _Server(address, Handler) as server:
         threading.Thread(target=server.serve_forever, name="status", daemon=True).start()
         try:
             yield

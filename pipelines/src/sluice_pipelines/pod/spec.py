@@ -138,15 +138,12 @@ def _require_known_options(attempt: StepAttempt) -> None:
 
 
 def _security_context(asked: Mapping[str, Any]) -> Plain:
+    restricted = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+    if asked and "runAsUser" not in asked:  # the cluster assigns the IDs
+        return restricted
     user = int(asked.get("runAsUser", USER))
     group = int(asked.get("runAsGroup", user))
-    return {
-        "runAsNonRoot": True,
-        "runAsUser": user,
-        "runAsGroup": group,
-        "fsGroup": group,
-        "seccompProfile": {"type": "RuntimeDefault"},
-    }
+    return restricted | {"runAsUser": user, "runAsGroup": group, "fsGroup": group}
 
 
 def _literal_variables(variables: Mapping[str, str]) -> Iterator[Plain]:

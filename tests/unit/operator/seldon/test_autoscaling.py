@@ -187,6 +187,15 @@ def test_the_reason_that_an_autoscaler_is_limited_is_reported(kind, status, caus
         assert_message(world.observe().limit, *names)
 
 
+def test_keda_is_named_if_it_holds_the_external_metrics():
+    world = adopt(max_replicas=6)
+    set_pods(world, 2, 2)
+    condition = {"type": "ScalingActive", "status": "False", "reason": "FailedGetExternalMetric"}
+    message = "unable to fetch metrics: rpc error: desc = scaledObject name is not specified"
+    report(world, AUTOSCALER, {"conditions": [condition | {"message": message}]})
+    assert "KEDA" in world.observe().limit
+
+
 def read_hpa_specs(world):
     predictors = read_spec(world, SELDON_DEPLOYMENT, DEPLOYMENT)["predictors"]
     return [one["componentSpecs"][0].get("hpaSpec") for one in predictors]

@@ -59,6 +59,7 @@ class Gateways:
     has_user_counts: Callable[[Key], bool] = lambda _: False
     """Whether the gates of a deployment have read the gateway's counters in this attempt."""
     has_seldon: bool = True
+    has_ipv6: bool = False
     loaded: LoadedRoutes = field(default_factory=LoadedRoutes)
     _reports: dict[str, Mapping[str, Report]] = field(default_factory=dict)
     _users: dict[str, Mapping[str, Condition]] = field(default_factory=dict)
@@ -124,7 +125,7 @@ class Gateways:
                 routes=self.loaded,
             )
             sync, synced_at = (
-                GatewaySync(reader, delivery, require_access=required),
+                GatewaySync(reader, delivery, require_access=required, has_ipv6=self.has_ipv6),
                 time.monotonic(),
             )
             self._reports.pop(namespace, None)

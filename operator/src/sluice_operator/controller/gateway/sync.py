@@ -29,7 +29,15 @@ _log = logging.getLogger(__name__)
 class GatewaySync:
     """Syncs one namespace's gateway during one leadership term. Not thread-safe."""
 
-    def __init__(self, reader: HostReader, delivery: Delivery, *, require_access: bool) -> None:
+    def __init__(
+        self,
+        reader: HostReader,
+        delivery: Delivery,
+        *,
+        require_access: bool,
+        has_ipv6: bool = False,
+    ) -> None:
+        self._has_ipv6 = has_ipv6
         self._reader, self._delivery, self._require_access = reader, delivery, require_access
         self._hosts: Hosts = {}
         self._config: GatewayConfig | None = None
@@ -65,7 +73,10 @@ class GatewaySync:
         )
         if self._config is None or not is_same:
             self._config = build_config(
-                hosts, require_access=self._require_access, has_seldon=self._reader.has_seldon
+                hosts,
+                require_access=self._require_access,
+                has_seldon=self._reader.has_seldon,
+                has_ipv6=self._has_ipv6,
             )
             self._loaded = {name for name in self._loaded if hosts.get(name) == self._hosts[name]}
             self._hosts, self._check_at = hosts, now

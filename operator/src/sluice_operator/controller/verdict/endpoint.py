@@ -23,6 +23,7 @@ from typing import Any, Literal
 from urllib.parse import parse_qsl
 
 from pydantic import BaseModel, Field, ValidationError
+from sluice_base.listening import DualStackServer
 from sluice_core.api.base import ApiModel
 from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.text import format_message
@@ -185,7 +186,7 @@ def _log_once(text: str) -> None:
     _log.info("Verdict request %s", text)
 
 
-class _Server(ThreadingTCPServer):
+class _Server(DualStackServer, ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
     request_queue_size = socket.SOMAXCONN
 

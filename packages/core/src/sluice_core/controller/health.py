@@ -10,6 +10,7 @@ from prometheus_client import (
     CollectorRegistry,
     start_http_server,
 )
+from sluice_base.listening import DualStackServer, resolve_host
 from typing_extensions import override
 
 Probe = Callable[[], str]
@@ -38,7 +39,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppress the access log, because probes arrive every few seconds."""
 
 
-class _Server(ThreadingHTTPServer):
+class _Server(DualStackServer, ThreadingHTTPServer):
     daemon_threads = True
 
     def __init__(self, address: tuple[str, int], probes: Mapping[str, Probe]) -> None:
@@ -73,7 +74,7 @@ class MetricsServer:
 
     def __init__(self, address: tuple[str, int], registry: CollectorRegistry) -> None:
         host, port = address
-        self._server, self._thread = start_http_server(port, host, registry)
+        self._server, self._thread = start_http_server(port, resolve_host(host), registry)
 
     @property
     def port(self) -> int:

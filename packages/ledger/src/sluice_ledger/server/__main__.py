@@ -9,10 +9,11 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
 
 import uvicorn
+from sluice_base.listening import listen
 
 from sluice_ledger.archive.worker import ArchiveWorker
 from sluice_ledger.audit.copies import Checkpointer, Keep, append_checkpoint
@@ -52,17 +53,23 @@ def main() -> int:
     gc.set_threshold(GC_ALLOCATIONS)
     # uvicorn raises the signal again after a graceful shutdown, which is not a failure.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    uvicorn.run(
+    config = uvicorn.Config(
         make_app(service),
-        host=settings.bind,
-        port=settings.port,
         log_config=None,
         access_log=False,
         server_header=False,
         timeout_keep_alive=65,
         timeout_graceful_shutdown=settings.grace_seconds,
     )
-    return 0
+    try:
+        listener = listen(settings.bind, settings.port)
+    except OSError as error:
+        sys.stderr.write(f"cannot listen on {settings.bind}, port {settings.port}: {error}\n")
+        return 1
+    server = uvicorn.Server(config)
+    with suppress(KeyboardInterrupt):
+        server.run([listener])
+    return 0 if server.started else 1
 
 
 def build_service(settings: Settings, clock: Callable[[], float] = time.time) -> Service:

@@ -44,7 +44,7 @@ class Settings(BaseModel):
     By default, the ledger generates a key and keeps it in the database."""
     port: Annotated[int, Field(ge=0, le=65535)] = 8080
     """Port for the API, health checks and metrics. 0 selects any free port."""
-    bind: str = "0.0.0.0"  # noqa: S104 - clients connect from outside the Pod
+    bind: str = "::"
     """Address to listen on."""
     retention_days: Annotated[int, Field(ge=1, le=3650)] | None = None
     """Whole days to keep records, by day of arrival. Later labels match no prediction. By default,

@@ -39,7 +39,7 @@ class Settings(BaseModel):
     """Port for liveness and readiness probes (`/healthz`, `/readyz`). 0 picks a free port."""
     metrics_port: Port = 8080
     """Port for the metrics that alerts are based on (`/metrics`). 0 picks a free port."""
-    bind: str = "0.0.0.0"  # noqa: S104 - a Pod's probes and scrapes come from outside of it
+    bind: str = "::"
     """Address on which the health and metrics ports listen."""
     log_format: Literal["json", "text"] = "json"
     """Format of log lines."""

@@ -10,6 +10,7 @@ from pathlib import Path
 from types import FrameType
 
 import uvicorn
+from sluice_base.listening import listen
 from typing_extensions import override
 
 from sluice_serving.asgi.app import ModelApp
@@ -128,9 +129,7 @@ def _build_app(wanted: ModelSettings, name: str, folder: Path) -> tuple[ServedMo
 
 def _listen(host: str, port: int) -> socket.socket:
     try:
-        return socket.create_server(
-            (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET
-        )
+        return listen(host, port)
     except OSError as error:
         raise SettingsError(
             f"cannot listen on {host}, port {port}: {error.strerror}",

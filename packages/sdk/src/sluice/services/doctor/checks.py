@@ -9,6 +9,7 @@ from sluice.services.doctor import (
     front,
     gateway,
     governance,
+    hosting,
     kubeflow,
     monitor,
     operator,
@@ -27,7 +28,7 @@ from sluice.services.doctor.result import CheckResult, CheckStatus, ResultFactor
 
 CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = MappingProxyType(
     {
-        Group.CLUSTER: api_server.check,
+        Group.CLUSTER: lambda one: (*api_server.check(one), *hosting.check(one)),
         Group.KINDS: crds.check,
         Group.RELEASE: workloads.check,
         Group.VERSIONS: versions.check,

@@ -9,12 +9,18 @@ from sluice_base.version import VERSION
 NAME_PREFIX = "sluice-"
 """The prefix of Sluice's image names."""
 PULL_ERRORS = frozenset(
-    {"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"}
+    {
+        "ErrImagePull",
+        "ImagePullBackOff",
+        "InvalidImageName",
+        "ErrImageNeverPull",
+        "ImageInspectError",
+    }
 )
 """The reasons that the kubelet reports when it cannot pull an image."""
 _HOPELESS = re.compile(
     r"not found|denied|unauthorized|forbidden|invalid|manifest unknown|no match for platform"
-    r"|no such host|pull policy of Never",
+    r"|no such host|pull policy of Never|ambiguous list",
     re.IGNORECASE,
 )
 

@@ -37,6 +37,7 @@ _WORKER: Final = "sluice_cli.cluster.training_worker"
 _REQUEST: Final = "/etc/sluice/request.json"
 _LOG_QUERY: Final = {"container": CONTAINER, "tailLines": "20"}
 _LONGEST_NAME: Final = 63
+_IDS: Final = ("runAsUser", "runAsGroup", "fsGroup")
 _TIMEOUTS: Final = PodTimeouts(poll=1.0)
 
 
@@ -99,7 +100,7 @@ def _build_job(metadata: Plain, settings: ClusterSettings, longest_step: str) ->
         "enableServiceLinks": False,
         "imagePullSecrets": [{"name": name} for name in settings.pull_secrets],
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-        | dict.fromkeys(("runAsUser", "runAsGroup", "fsGroup"), USER),
+        | dict.fromkeys(() if settings.omit_user_ids else _IDS, USER),
         "containers": [_build_container(settings, limits)],
         "volumes": [
             {"name": "tmp", "emptyDir": {}},
