@@ -14,7 +14,6 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.json_rows import MAX_INPUTS
 from sluice_serving.limits import MAX_VALUES, check_values
 
-MALFORMED: Final = "body: is not a valid ModelInferRequest"
 MAX_FIELDS: Final = 16 * MAX_INPUTS
 """Of the request and all its tensors, apart from their values."""
 _VARINT, _SIZED = 0, 2
@@ -39,7 +38,12 @@ def check_message_size(message: bytes) -> None:
     try:
         counter.count_request()
     except (IndexError, KeyError):
-        raise _reject(MALFORMED.removeprefix("body: "), code="InvalidField") from None
+        raise reject_malformed() from None
+
+
+def reject_malformed() -> RejectedRequestError:
+    """Return the error for bytes that protobuf cannot decode."""
+    return _reject("is not a valid ModelInferRequest", code="InvalidField")
 
 
 class _Counter:

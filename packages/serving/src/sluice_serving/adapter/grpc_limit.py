@@ -8,13 +8,13 @@ has no room to wait in is rejected, because keeping its place would block small 
 import asyncio
 import time
 import traceback
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from types import SimpleNamespace
 from typing import Any
 
-from google.protobuf.message import DecodeError  # type: ignore[import-untyped]  # no stubs
 from grpc import StatusCode, aio, stream_stream_rpc_method_handler, stream_unary_rpc_method_handler
 from mlserver.grpc import server as grpc_server
 from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
@@ -22,7 +22,7 @@ from mlserver.grpc.dataplane_pb2 import ModelReadyRequest
 from sluice_serving.adapter.infer_route import find_model, find_served
 from sluice_serving.admission import ARRIVED_AT, RECEIVED, Run, admit
 from sluice_serving.errors import HttpError, RejectedRequestError
-from sluice_serving.grpc_size import MALFORMED, check_message_size
+from sluice_serving.grpc_size import check_message_size, reject_malformed
 from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError
 from sluice_serving.limits import read_body_limit
 from sluice_serving.memory_budget import WAIT_SECONDS, MemoryBudget, Share
@@ -107,7 +107,7 @@ class _Call:
         try:
             # the model continues after a cancellation, so its memory must remain reserved
             return await shield_quietly(self._infer(await _read_message(context)))
-        except (HttpError, RejectedRequestError, DecodeError) as error:
+        except (HttpError, RejectedRequestError) as error:
             code, line = _describe_error(error)
             traceback.clear_frames(error.__traceback__)  # reference cycles would keep the message
         finally:
@@ -122,7 +122,7 @@ class _Call:
             ARRIVED_AT.reset(token)  # it would mark the request as HTTP
             if len(body) > MAX_SMALL_BYTES:
                 await asyncio.to_thread(check_message_size, body)
-            request = self._handler.request_deserializer(body)
+            request = _decode(self._handler.request_deserializer, body)
             try:
                 response = await self._handler.unary_unary(request, self._context)
             except aio.BaseError as error:  # the call has ended, and gRPC keeps this error
@@ -150,8 +150,16 @@ class _Call:
 def _describe_error(error: Exception) -> tuple[StatusCode, str]:
     if isinstance(error, HttpError):
         return _STATUS_CODES[error.status], str(error)
-    is_malformed = isinstance(error, DecodeError)
-    return StatusCode.INVALID_ARGUMENT, MALFORMED if is_malformed else str(error)
+    return StatusCode.INVALID_ARGUMENT, str(error)
+
+
+def _decode(parse: Callable[[bytes], Any], message: bytes) -> Any:
+    try:
+        return parse(message)
+    except MemoryError:
+        raise
+    except Exception as error:  # protobuf's DecodeError, which MLServer does not export
+        raise reject_malformed() from error
 
 
 async def _read_message(context: Any) -> bytes:
@@ -189,5 +197,5 @@ async def _reserve(share: Share, size: int) -> None:
 
 def _read_model(message: bytes) -> tuple[str, str]:
     """Return the model's name and version without decoding the tensors."""
-    model = ModelReadyRequest.FromString(message)  # has the same first two fields
+    model = _decode(ModelReadyRequest.FromString, message)  # has the same first two fields
     return model.name, model.version
