@@ -32,6 +32,18 @@ def test_no_slow_module_is_imported_before_a_command_runs():
     assert done.stdout.splitlines()[-1] == "[]"
 
 
+@pytest.mark.slow
+def test_reading_a_status_imports_neither_the_controller_nor_the_ledger(tmp_path):
+    SimulatedLaptop.at(tmp_path).wants("v1")
+    words = [sys.executable, "-X", "importtime", Path(sys.executable).with_name("sluice")]
+    done = subprocess.run(
+        [*words, "rollout", "list", "--home", tmp_path], capture_output=True, text=True, check=True
+    )
+    assert NAME in done.stdout
+    slow = {"httpx", "pandas", "sluice_ledger.interface", "sluice_operator.controller.restore"}
+    assert not slow & set(done.stderr.split())
+
+
 def test_each_command_is_listed_once_under_its_task():
     listed = CliRunner().invoke(app, ["--help"]).stdout.partition("\nCommands:\n")[2]
     assert sorted(re.findall(r"^  (\w+)", listed, re.MULTILINE)) == sorted(

@@ -1,5 +1,6 @@
 """Time `sluice --help` and shell completion against an interpreter that only imports typer.
 
+It also compares the CPU time of `rollout get` and `rollout list` with that of importing pandas.
 The commands alternate so that each runs under the same machine load. The median is reported.
 
 Usage: `python tools/bench/cli/start.py [--runs N] [--quick]`; writes build/bench/start.json.
@@ -10,12 +11,14 @@ import json
 import os
 import subprocess
 import sys
+import tarfile
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
 RESULT = Path(__file__).resolve().parents[3] / "build" / "bench" / "start.json"
+ROLLOUTS = RESULT.parents[2] / "tests/unit/operator/laptop/earlier/homes-0.1.0-e825806.tar.xz"
 SLUICE = str(Path(sys.executable).with_name("sluice"))
 LIMIT_SECONDS = 0.3
 BASELINE = "import typer"
@@ -60,10 +63,38 @@ def main() -> int:
         }
         for name, took in seconds.items()
     ]
+    claims += compare_with_pandas(3 if given.quick else given.runs)
     RESULT.write_text(json.dumps({"name": "start", "rows": rounds, "claims": claims}, indent=2))
     for claim in claims:
         print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")
     return 0 if all(claim["holds"] for claim in claims) else 1
+
+
+def compare_with_pandas(runs: int) -> list[dict[str, object]]:
+    """Return a claim for each everyday command, on a rollout that waits for labels."""
+    with tarfile.open(ROLLOUTS) as archive:
+        archive.extractall(HOME)
+    home = ("--home", str(HOME / "accuracy"))
+    commands = {
+        "pandas": [sys.executable, "-c", "import pandas"],
+        "rollout get": [SLUICE, "rollout", "get", "churn", *home],
+        "rollout list": [SLUICE, "rollout", "list", *home],
+    }
+    rounds = [{name: measure_cpu(words) for name, words in commands.items()} for _ in range(runs)]
+    ratios = {name: median(one[name] / one["pandas"] for one in rounds) for name in commands}
+    return [
+        {"claim": f"`{name}`: {ratio:.1f} times the CPU of importing pandas", "holds": ratio <= 1}
+        for name, ratio in ratios.items()
+        if name != "pandas"
+    ]
+
+
+def measure_cpu(command: Sequence[str]) -> float:
+    """Return the CPU seconds of a command."""
+    before = os.times()
+    time_command(command, {})
+    after = os.times()
+    return sum(after[2:4]) - sum(before[2:4])
 
 
 def time_command(command: Sequence[str], variables: Mapping[str, str]) -> float:

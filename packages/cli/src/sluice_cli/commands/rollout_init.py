@@ -11,9 +11,11 @@ from sluice.services.own_server.options import Server
 from sluice_cli.options import WorkspaceOption, parse_pairs, with_target_excluding
 
 _SERVER, _SAMPLE = "Your own server", "A sample table for your own server"
+_FIELDS = "Fields of its requests and responses, if they are not detected"
 
 
 def _option(flag: str, metavar: str, text: str, panel: str = _SERVER) -> Any:
+    panel = _FIELDS if metavar == "JMESPATH" else panel
     return typer.Option(flag, metavar=metavar or None, help=text, rich_help_panel=panel)
 
 

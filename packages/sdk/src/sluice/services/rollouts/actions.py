@@ -8,18 +8,14 @@ from typing import Literal
 
 from sluice_base.text import Text
 from sluice_core.api.holds import Hold, HoldKind, select_keys
-from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Action, ActionVerb, Revision
 from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
 from sluice_kube.resources import ROLLOUT_ACTION
 from sluice_operator.controller.model_names import add_model_names, name_model
-from sluice_operator.controller.pending_actions import parse_action
-from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.follow_up import OVERTURNED
-from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
 from sluice.services.installation.choice import choose_installation
@@ -84,6 +80,8 @@ def request_action(  # noqa: PLR0913 - the options of the commands
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
     """
+    from sluice_operator.controller.restore import parse_status  # noqa: PLC0415 - slow to import
+
     rollouts = open_rollouts(target)
     # Read first: if stable changes before the check, the controller ignores the action.
     chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
@@ -139,6 +137,8 @@ def submit_action(  # noqa: PLR0913 - the fields of a RolloutAction
 
     If an action with the name `key` exists, return the result of that one instead.
     """
+    from sluice_operator.controller.pending_actions import parse_action  # noqa: PLC0415 - slow to import
+
     first = None
     try:
         asked = choose_installation(target).request_action(
@@ -160,6 +160,8 @@ def submit_action(  # noqa: PLR0913 - the fields of a RolloutAction
 
 def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action) -> ActionResult:
     """Return the result of an action. It is pending if the controller does not respond in time."""
+    from sluice_core.api.rolloutaction import ActionState  # noqa: PLC0415 - slow to import
+
     deadline = time.monotonic() + ANSWER_SECONDS
     while time.monotonic() < deadline:
         try:
@@ -207,6 +209,8 @@ def reject_repeated_undo(target: Target, status: Status) -> None:
     Raises:
         SpecError: The undo requires `--force`.
     """
+    from sluice_operator.rollout.rules.actions import find_previous_stable  # noqa: PLC0415 - slow to import
+
     restored = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
     if status.stable is None or restored is None or status.on_trial or status.is_external:
         return  # the controller ignores the action
@@ -287,6 +291,8 @@ def explain_ignored(target: Target, verb: ActionVerb, status: Status, message: s
 def _explain_other(
     target: Target, verb: ActionVerb, status: Status, message: str, stable: str
 ) -> str:
+    from sluice_operator.rollout.rules.actions import find_previous_stable  # noqa: PLC0415 - slow to import
+
     name = status.deployment
     if verb is ActionVerb.UNDO and status.on_trial:
         if status.going_back:
@@ -308,6 +314,8 @@ def _format_revision(revision: Revision) -> str:
 
 def _read_status(rollouts: Rollouts, name: str, asked: Action) -> Status:
     """Return the status after an action, or an empty one if it is unreadable or not yet saved."""
+    from sluice_operator.controller.restore import parse_status  # noqa: PLC0415 - slow to import
+
     with suppress(SluiceError):
         status = parse_status(rollouts.find(name))
         if status.last_action >= asked.id:

@@ -18,7 +18,6 @@ from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
-from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import already_running_error, hold_lock, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
@@ -47,6 +46,8 @@ def start(
         AlreadyRunningError: An installation is already running.
         ExternalError: It failed to start. The message includes the end of its log.
     """
+    from sluice_operator.gateway.policy import ACCESS_ENFORCED  # noqa: PLC0415 - slow to import
+
     home = Home(root=folder)
     log = _prepare_log(home)
     metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
