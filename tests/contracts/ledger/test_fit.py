@@ -18,6 +18,7 @@ CASES = {
     "inverted": (1 - YES, None, YES, "Chance Chance"),
     "unrelated": ((OTHER > 0.5).astype(int), None, YES, "Chance Chance"),
     "constant": (ZEROS, ZEROS + 0.9, YES, "Constant Constant"),
+    "constant-with-rare-class": (ZEROS, ZEROS + 0.9, (NOISE > 0.99) * 1, "Constant Constant"),
     "rare-class-with-scores": (ZEROS, 1 - NOISE / 3, (NOISE > 0.9).astype(int), "Constant Clear"),
     "only-positives-reported": (YES, None, ZEROS + 1, "Unknown Unknown"),
     "few-labels": (ZEROS[:50], None, YES[:50], "Unknown Unknown"),

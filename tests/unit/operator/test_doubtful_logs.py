@@ -73,6 +73,21 @@ def test_only_failures_beyond_those_of_stable_count_against_the_candidate(site, 
     assert (find_gate(status, "slo") == ("Inconclusive", "SharedFailures")) == (every == 10)
 
 
+def test_shared_failures_stay_shared_when_both_versions_recover(site):
+    site.apply()
+    ids, predictions = site.draw(1000)
+    for version in "12":
+        site.log(version, ids, np.where(ids % 10, predictions, np.nan), mirrored=version == "2")
+    site.run()
+    site.home.ask("fraud", ActionVerb.ACCEPT, site.run()["candidate"]["name"], "")
+    site.run()
+    ids, predictions = site.draw(6000)
+    for version in "12":
+        site.log(version, ids, predictions, mirrored=version == "2")
+    site.run()
+    assert site.run()["phase"] == "Recommended"
+
+
 @pytest.mark.parametrize(("is_pinned", "phase"), [(True, "Progressing"), (False, "NotRecommended")])
 def test_the_easiest_caller_cannot_make_a_worse_canary_safe(site, is_pinned, phase):
     site.apply(**SPLIT)

@@ -53,8 +53,12 @@ def confirm_reading(status: Status) -> Status:
     return replace(status, gates=gates)
 
 
-def note_shared_failures(spec: Spec, status: Status, seen: Observation) -> Status:
-    """Withhold the Harm of each limit on errors that stable exceeds as much."""
+def note_shared_failures(spec: Spec, before: Status, status: Status, seen: Observation) -> Status:
+    """Withhold the Harm of each limit on errors that stable exceeds as much.
+
+    Harm is final, so it stays withheld after both servers have recovered. In a bake, the other
+    server has no traffic, so it shares no new Harm.
+    """
     judged = status.judged_revision
     if seen.rules < SERVER_RULES or not (judged and judged.server):
         return status
@@ -68,13 +72,17 @@ def note_shared_failures(spec: Spec, status: Status, seen: Observation) -> Statu
     gates = dict(status.gates)
     for gate, state in states.items():
         if gate.comparison is Comparison.ABSOLUTE and state.evidence.verdict is Verdict.HARM:
-            is_shared = _are_shared(stable, state.evidence.candidate, state.test.margin)
+            was_shared = before.gates.get(gate.name, state).doubt is Concern.SHARED_FAILURES
+            is_over_limit = status.on_trial and stable.bad > state.test.margin * stable.total
+            is_shared = (was_shared or is_over_limit) and _are_alike(
+                stable, state.evidence.candidate
+            )
             gates[gate.name] = replace(state, doubt=Concern.SHARED_FAILURES if is_shared else None)
     return replace(status, gates=gates)
 
 
-def _are_shared(stable: Arm, candidate: Arm, limit: float) -> bool:
-    if stable.bad < MIN_SHARED_FAILURES or stable.bad <= limit * stable.total:
+def _are_alike(stable: Arm, candidate: Arm) -> bool:
+    if stable.bad < MIN_SHARED_FAILURES:
         return False
     expected = candidate.total * stable.bad / stable.total
     return candidate.bad <= MAX_FAILURE_RATIO * expected + MAX_DEVIATIONS * sqrt(expected)

@@ -63,7 +63,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         is_idle = status.is_following and not status.judged_revision
         status = status if is_idle and not has_news(old, new, window) else added
     status = replace(
-        apply_user_traffic(before, note_shared_failures(spec, status, seen), seen),
+        apply_user_traffic(before, note_shared_failures(spec, before, status, seen), seen),
         stable_away=_is_stable_down(status, seen),
         stable_silent_since=_silent_since(status, seen),
         unready_since=_unready_since(status, seen),

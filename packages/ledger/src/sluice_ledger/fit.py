@@ -18,7 +18,7 @@ from sluice_ledger.sums import find_parser
 
 MAX_LABELS, MIN_LABELS = 10_000, 100
 MIN_OTHER_LABELS: Final = 10
-"""The labels that must differ from the commonest one, or from a constant prediction."""
+"""The labels that must differ from the commonest one for a test against chance."""
 CHANCE_Z: Final = 3.0
 """Unrelated predictions exceed this many standard errors in about one of 700 samples."""
 CLEAR_Z: Final = 6.0
@@ -84,7 +84,7 @@ def _judge_classes(predictions: Sequence[str], labels: Sequence[str]) -> Signal:
     """
     count, predicted, true = len(labels), Counter(predictions), Counter(labels)
     right = sum(one == label for one, label in zip(predictions, labels, strict=True))
-    if count >= MIN_LABELS and len(predicted) == 1 and count - right >= MIN_OTHER_LABELS:
+    if count >= MIN_LABELS and len(predicted) == 1 and right < count:
         return Signal.CONSTANT
     if not _are_varied(labels):
         return Signal.UNKNOWN
@@ -98,10 +98,10 @@ def _judge_numbers(predictions: Sequence[float | None], labels: Sequence[float |
     """Test the rank correlation, which neither outliers nor the choice of a quantile affect."""
     pairs = [one for one in zip(predictions, labels, strict=True) if None not in one]
     predicted, true = [one for one, _ in pairs], [one for _, one in pairs]
+    if len(pairs) >= MIN_LABELS and len(set(predicted)) == 1 < len(set(true)):
+        return Signal.CONSTANT
     if not _are_varied(true):
         return Signal.UNKNOWN
-    if len(set(predicted)) == 1:
-        return Signal.CONSTANT
     return _grade(correlation(_rank(predicted), _rank(true)) * sqrt(len(pairs) - 1))
 
 
