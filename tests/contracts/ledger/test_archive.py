@@ -30,7 +30,7 @@ from sluice_ledger.queries import (
     ServedAgesQuery,
 )
 from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
-from sluice_ledger.records import Prediction, Target
+from sluice_ledger.records import Label, Prediction, Target
 from sluice_ledger.retention import Retention
 from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.settings import SettingsError, settings_of
@@ -168,6 +168,76 @@ def test_early_labels_and_events_wait_for_their_prediction(site: Site) -> None:
     assert sorted(labels) == ["0"] * 30 + ["1"] * 20
     events = KpiOutcomesQuery(deployment="churn", revision="churn-a", cursor=0, name="purchase")
     assert ledger.query(events).count == 30
+
+
+def predict(name: str, requests: list[str]) -> list[Prediction]:
+    return [answered(one, f"{name}-a", deployment=name) for one in requests]
+
+
+def label(name: str, requests: list[str]) -> list[Label]:
+    return [replace(truth(one), deployment=name) for one in requests]
+
+
+def count_labelled(ledger: ArchivingLedger, name: str) -> int:
+    return len(ledger.read_labelled(name, f"{name}-a", 0).answers)
+
+
+@pytest.mark.parametrize("later_rate", [0.1, 1])
+def test_an_unnamed_label_is_ambiguous_if_a_sampled_deployment_shares_ids(
+    site: Site, later_rate: float
+) -> None:
+    ledger = site.open(1, sample_rates={"fraud": 0.1})
+    for name in ("fraud", "returns"):
+        ledger.append_predictions(predict(name, IDS))
+    ledger.append_predictions(predict("churn", ["alone"]))
+    ledger = site.open(1, sample_rates={"fraud": later_rate})
+    hidden = [one for one, kept in zip(IDS, select_sample(IDS, 0.1), strict=True) if not kept]
+
+    taken = ledger.take_labels(map(truth, [*hidden, "alone"]))
+
+    assert (taken.new, len(taken.refused)) == (1, len(hidden))
+    assert {one.code for one in taken.refused} == {"AmbiguousLabel"}
+    assert "by returns, and possibly by fraud" in taken.refused[0].reason
+    assert count_labelled(ledger, "returns") == 0
+    assert ledger.append_labels(label("returns", IDS)) == 1000
+
+
+def test_the_label_of_an_unsampled_prediction_does_not_judge_a_later_deployment(site: Site) -> None:
+    ledger = site.open(1, sample_rates={"fraud": 0.1})
+    ledger.append_predictions([*predict("fraud", IDS), *predict("returns", IDS[:500])])
+    ledger.append_labels(map(truth, IDS[500:]))
+
+    ledger.append_predictions(predict("returns", IDS[500:]))
+
+    assert count_labelled(ledger, "fraud") == sum(select_sample(IDS[500:], 0.1))
+    assert count_labelled(ledger, "returns") == 0
+
+
+def test_early_records_of_a_deployment_without_sampling_are_kept(site: Site) -> None:
+    ledger = site.open(1, sample_rates={"fraud": 0.1})
+    ledger.append_predictions(predict("returns", IDS[:100]))
+    taken = ledger.take_labels([*label("returns", IDS), *label("fraud", IDS[:1])])
+    ledger.append_events(replace(happened(one, one), deployment="returns") for one in IDS)
+    site.clock.turn(7 * 3600)
+    ledger.maintain_archive(is_thorough=True)
+
+    ledger.append_predictions(predict("returns", IDS[100:]))
+
+    assert (taken.new, taken.unanswered, taken.unsampled) == (1000, 900, 1)
+    assert count_labelled(ledger, "returns") == 1000
+    assert ledger.kpi_outcomes("returns", "returns-a", "purchase", 0).count == 1000
+
+
+def test_a_named_label_is_unsampled_although_another_deployment_has_its_row(site: Site) -> None:
+    ledger, sampled = site.open(1, sample_rates={"fraud": 0.1}), sum(select_sample(IDS, 0.1))
+    ledger.append_predictions([*predict("fraud", IDS), *predict("returns", IDS[:500])])
+
+    taken = ledger.take_labels(label("fraud", IDS))
+    ledger.append_predictions(predict("returns", IDS[500:]))
+
+    assert (taken.new, taken.unanswered, taken.unsampled) == (sampled, 0, 1000 - sampled)
+    again = ledger.take_labels(label("fraud", IDS), answered_only=True)
+    assert (again.known, again.unsampled, again.refused) == (sampled, 1000 - sampled, ())
 
 
 @sqlite_only

@@ -5,6 +5,7 @@ from itertools import permutations
 
 import pytest
 from sluice_ledger.batch import RecordBatch
+from sluice_ledger.queries import FeedbackQuery
 from sluice_ledger.records import SHARED, Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
@@ -149,8 +150,28 @@ def test_an_event_is_shared_unless_it_names_its_deployment(both):
     both.append_events([happened("shared", "r"), own])
     totals = [both.kpi_outcomes(name, f"{name}-a", "purchase", 0).total for name in NAMES]
     assert totals == [6.0, 1.0]
-    taken = both.take_events([own, replace(own, deployment="returns")])
+    taken = both.take_events([own, replace(own, deployment="returns", value=6.0)])
     assert (taken.known, taken.contradicting) == (1, 1)
+
+
+@pytest.mark.parametrize("is_one_batch", [False, True])
+@pytest.mark.parametrize(("added", "third"), [("returns", 0), ("", 5), (SHARED, 5)])
+def test_an_event_that_is_sent_again_counts_once_for_each_deployment(
+    world, both, added, third, is_one_batch
+):
+    order = replace(happened("order", "r", 5.0), deployment="risk")
+    other = replace(happened("other", "r", 2.0), deployment="returns")
+    events = [order, other, replace(order, deployment=added)]
+    for batch in [events] if is_one_batch else zip(events):
+        assert both.take_events(batch).new == len(batch)
+    assert both.take_events(events).known == 3
+    both.append_predictions(predict("return"))
+    world.clock.turn(100)
+
+    for name, total in {"risk": 5, "returns": 7, "return": third}.items():
+        assert both.kpi_outcomes(name, f"{name}-a", "purchase", 0).total == total
+        asked = {"deployment": name, "revision": f"{name}-a", "name": "purchase", "cursor": 0}
+        assert both.query(FeedbackQuery(**asked, maturity_seconds=10, users_since=0)).total == total
 
 
 def test_an_erasure_deletes_all_labels_and_the_pairs_that_waited(ledger):

@@ -485,7 +485,7 @@ class FeedbackQuery(OfCohort[FeedbackOutcomes], name="feedback"):
     @override
     def evaluate(self, snapshot: Snapshot) -> FeedbackOutcomes:
         values, cursor = self._build_values(snapshot), self._find_cursor(snapshot)
-        values |= {"unqualified": strip_namespace(self.deployment), "shared": SHARED}
+        values |= {"listed": f" {strip_namespace(self.deployment)} ", "shared": SHARED}
         rows = snapshot.read_user_events(values) if snapshot.select(sums.ANY_MATURE, values) else ()
         return sum_feedback(rows, self.per_user, self.lowest, self.highest, cursor)
 

@@ -3,6 +3,7 @@
 Deployments that use the same request IDs can answer different questions, so each stored label has a
 *scope*: a deployment, `SHARED`, or `UNASSIGNED` until the first prediction of its row arrives.
 A deployment's own label takes precedence over a shared one. Labels from before scopes are shared.
+An event's scope is `SHARED`, or the names of one or more deployments, separated by spaces.
 
 The request ID already determines the namespace, so a scope can be a deployment's unqualified name.
 """
@@ -25,7 +26,14 @@ def strip_namespace(deployment: str) -> str:
 
 def covers(scope: str, deployment: str) -> bool:
     """Return whether a record with this scope can count for a deployment."""
-    return scope in {SHARED, UNASSIGNED, deployment, strip_namespace(deployment)}
+    return scope in {SHARED, UNASSIGNED, deployment} or strip_namespace(deployment) in scope.split()
+
+
+def extend_scope(stored: str, added: str) -> str:
+    """Return the scope of an event that is submitted again for a deployment, or for all."""
+    if covers(stored, added):
+        return stored
+    return SHARED if added == SHARED else f"{stored} {added}"
 
 
 def choose_scope(label: Label, users: Collection[str], stored: Mapping[str, str]) -> str | None:
@@ -43,9 +51,14 @@ def choose_scope(label: Label, users: Collection[str], stored: Mapping[str, str]
     return next(iter(users)) if len(users) == 1 else None
 
 
-def refuse_ambiguous(label: Label, index: int, users: Collection[str]) -> Refusal:
+def refuse_ambiguous(
+    label: Label, index: int, users: Collection[str], hidden: Collection[str]
+) -> Refusal:
     """Return the rejection of a label that several deployments could be judged by."""
     names = " and ".join(sorted(map(strip_namespace, users)))
+    if hidden:
+        others = " or ".join(sorted(map(strip_namespace, hidden)))
+        names += f", and possibly by {others} outside the sample"
     reason = (
         f"request_id {label.request_id!r} was predicted by {names}; specify the label's deployment,"
         f" or {SHARED!r} if they predict the same outcome"

@@ -27,7 +27,8 @@ WITH entered AS ({first}), related AS (
 )
 SELECT related.sequence, related.request_id, value FROM related
 LEFT JOIN event ON event.request_id = related.request_id AND name = :name
-AND event.deployment IN (:deployment, :unqualified, :shared)
+AND (event.deployment = :shared
+     OR replace(' ' || event.deployment || ' ', :listed, '') <> ' ' || event.deployment || ' ')
 WHERE {is_served} ORDER BY event.at, event.sequence
 """
 """`first` selects each user's first request, and `is_served` keeps the later ones of a revision."""

@@ -224,6 +224,10 @@ class SubjectIndex(ABC):
         """Return those of the requests that may have a prediction, a label or an event."""
 
     @abstractmethod
+    def list_scopes(self, requests: Collection[str]) -> Rows:
+        """Return the request ID and the deployment or scope of their predictions and labels."""
+
+    @abstractmethod
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:
         """Return the labels and links of requests, for `InputIndex.add_labels` and `link`."""
 

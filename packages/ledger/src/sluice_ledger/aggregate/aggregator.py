@@ -36,7 +36,14 @@ from sluice_ledger.errors import Refusal
 from sluice_ledger.label_parser import is_impossible, is_lacked_class, labels_agree
 from sluice_ledger.pair_log import USER_BUCKETS
 from sluice_ledger.records import SHARED, KpiEvent, Label, Prediction
-from sluice_ledger.scopes import UNASSIGNED, choose_scope, covers, refuse_ambiguous, strip_namespace
+from sluice_ledger.scopes import (
+    UNASSIGNED,
+    choose_scope,
+    covers,
+    extend_scope,
+    refuse_ambiguous,
+    strip_namespace,
+)
 from sluice_ledger.ticks import NEW_USER
 
 
@@ -176,8 +183,12 @@ class Aggregator:
         self.early_labels[self._namespace] += 1
         for scope in early:
             is_superseded = scope not in {own, SHARED} and own in labels
-            if is_superseded or is_impossible(
-                labels[scope], (own, first.revision), self._existing.parsers
+            # An unsampled prediction of another deployment may have been the first.
+            is_ambiguous = scope == UNASSIGNED and own in self._existing.hidden_users
+            if (
+                is_superseded
+                or is_ambiguous
+                or is_impossible(labels[scope], (own, first.revision), self._existing.parsers)
             ):
                 self._drop_label(key, scope, first)
             elif scope not in {own, SHARED}:
@@ -200,10 +211,11 @@ class Aggregator:
             return "erased"
         key = build_key((one.request_id, one.row))
         users, stored = self._existing.list_users(key), self._existing.labels.get(key, {})
-        if (scope := choose_scope(one, users, stored)) is None:
+        hidden = {other for user in users for other in self._existing.hidden_users.get(user, ())}
+        if (scope := choose_scope(one, users | hidden, stored)) is None:
             if all(self._is_known(key, user, one) for user in users):
                 return "known"
-            self._refused.append(refuse_ambiguous(one, index, users))
+            self._refused.append(refuse_ambiguous(one, index, users, hidden - users))
             return "refused"
         if refusal := self._check_label(key, scope, one, index):
             self._refused.append(refusal)
@@ -300,16 +312,21 @@ class Aggregator:
             RowKey(one.request_id, one.row), one.name, float(one.value), one.deployment or SHARED
         )
         if kept := self._existing.events.get(one.event_id):
-            is_covered = not one.deployment or covers(kept.deployment, one.deployment)
-            texts = (_format_event(own, with_scope=not is_covered) for own in (kept, new))
-            return self._compare(
-                Conflict("event", new.key, one.event_id, next(texts), next(texts), one.at)
-            )
+            texts = _format_event(kept), _format_event(new)
+            if self._compare(Conflict("event", new.key, one.event_id, *texts, one.at)) != "known":
+                return "contradicting"
+            if (scope := extend_scope(kept.deployment, new.deployment)) == kept.deployment:
+                return "known"
+            self._next_number()
+            self.rows.event_scopes[one.event_id] = scope
+            self._existing.events[one.event_id] = extended = kept._replace(deployment=scope)
+            self._tally.extend_event(kept, extended)
+        else:
+            self.rows.events.append((self._next_number(), one))
+            self._existing.events[one.event_id] = new
+            self._tally.count_event(new)
         answers = self._existing.answers.get(new.key, {}).values()
         self._unanswered += not any(covers(new.deployment, own.deployment) for own in answers)
-        self.rows.events.append((self._next_number(), one))
-        self._existing.events[one.event_id] = new
-        self._tally.count_event(new)
         return "new"
 
     def _compare(self, conflict: Conflict) -> str:
@@ -345,7 +362,6 @@ def _to_contradiction(one: Conflict) -> Contradiction:
     )
 
 
-def _format_event(event: KpiEventValue, *, with_scope: bool) -> str:
+def _format_event(event: KpiEventValue) -> str:
     """Describe an event. SQLite stores -0.0 as 0.0, so both must read the same."""
-    text = f"{event.key.request_id}[{event.key.row}] {event.name}={event.value + 0.0!r}"
-    return f"{text} for {event.deployment}" if with_scope else text
+    return f"{event.key.request_id}[{event.key.row}] {event.name}={event.value + 0.0!r}"

@@ -121,6 +121,8 @@ class ExistingRows:
     recorded: Mapping[tuple[str, int], Sequence[tuple[int, str]]] = field(default_factory=dict)
     """The blocks and deployments that have recorded the inputs of incoming labels. These can
     outlive predictions."""
+    hidden_users: Mapping[str, set[str]] = field(default_factory=dict)
+    """For each deployment, the others that may have predicted its rows outside their sample."""
     reviewed: dict[RowKey, set[str]] = field(default_factory=dict)
     """The deployments that have each row in their review queue."""
     drawn: dict[LabelKey, str | None] = field(default_factory=dict)
@@ -335,6 +337,8 @@ class CommitRows:
     segments: SegmentRows = field(default_factory=SegmentRows)
     labels: list[tuple[int, Label]] = field(default_factory=list)
     events: list[tuple[int, KpiEvent]] = field(default_factory=list)
+    event_scopes: dict[str, str] = field(default_factory=dict)
+    """The extended scope of each event that was submitted again, by event ID."""
     conflicts: list[Conflict] = field(default_factory=list)
     unread_conflicts: list[Conflict] = field(default_factory=list)
     """Labels that arrived before their prediction and turned out to be invalid or superseded."""

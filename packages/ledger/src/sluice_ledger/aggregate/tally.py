@@ -160,6 +160,15 @@ class Tally:
         for revision, answer in self.existing.answers.get(event.key, {}).items():
             self._join_event(revision, answer, event)
 
+    def extend_event(self, old: KpiEventValue, new: KpiEventValue) -> None:
+        """Count a stored event for the deployments that its new scope adds."""
+        events = self.existing.events_about[old.key]
+        events.remove(old)
+        events.append(new)  # `_join_event` expects it last
+        for revision, answer in self.existing.answers.get(old.key, {}).items():
+            if not covers(old.deployment, answer.deployment):
+                self._join_event(revision, answer, new)
+
     def find_parser(self, revision: str, answer: Answer) -> LabelParser | None:
         """Return the label parser of a prediction, if its revision has declared a target."""
         return self.existing.parsers.get((answer.deployment, revision))

@@ -36,6 +36,7 @@ _REVIEW_LABEL = """
 UPDATE review SET label = :label, labelled_by = :by
 WHERE request_id = :request_id AND row_index = :row AND deployment = :deployment
 """
+_EVENT_SCOPE = "UPDATE event SET deployment = :scope WHERE event_id = :event_id"
 _ACTIVITY = """
 INSERT INTO activity VALUES (:deployment, :revision, 'label', :last, NULL)
 ON CONFLICT (deployment, revision, kind) DO UPDATE SET last = excluded.last
@@ -97,6 +98,12 @@ class CountWriter(ABC):
         self.write_waiting(commit)
         self._write_corrections(commit)
         self.insert("pair_log", list(pack_chunks(commit, now.tick)))
+
+    def write_events(self, commit: CommitRows) -> None:
+        """Insert the new events, and extend the scopes of those that were submitted again."""
+        self.insert("event", commit.list_event_rows())
+        scopes = [{"event_id": one, "scope": scope} for one, scope in commit.event_scopes.items()]
+        self.execute(_EVENT_SCOPE, scopes)
 
     def write_monitoring(self, commit: CommitRows, now: LedgerPosition) -> None:
         """Label the rows in the review queue, and note which revisions have new labels."""

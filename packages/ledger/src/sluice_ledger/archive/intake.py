@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from pydantic_core import to_json
 
-from sluice_ledger.aggregate.commit_rows import RowKey
-from sluice_ledger.archive import outcomes
+from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey
+from sluice_ledger.archive import outcomes, shared_ids
 from sluice_ledger.archive.outcomes import Selection
 from sluice_ledger.archive.policy import ArchivePolicy, select_sample
 from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
@@ -23,6 +23,7 @@ _HAS_SKIPPED: Final = """
 SELECT EXISTS (SELECT 1 FROM archive_file WHERE sampled < row_count)
     OR EXISTS (SELECT 1 FROM archive_block WHERE sampled < row_count AND body IS NOT NULL)
 """
+_HAS_SKIPPED_OWN: Final = _HAS_SKIPPED.replace("WHERE", "WHERE deployment = :deployment AND")
 _ADD_BLOCK: Final = """
 INSERT INTO archive_block
     (digest, namespace, deployment, revision, arrived, row_count, sampled, served, body)
@@ -48,16 +49,30 @@ class Intake:
         for batch in batches:
             self._erase_listed(batch)
         selections = [self._select_predictions(one, policy) for one in batches]
-        released, predicted = [], set[str]()
+        released, predicted = [], defaultdict[str, set[str]](set)
         for batch in (one.batch for one in selections):
-            predicted |= (own := {one.request_id for one in batch.predictions})
+            own = defaultdict[str, set[str]](set)
+            for one in batch.predictions:
+                own[one.deployment].add(one.request_id)
+                predicted[one.deployment].add(one.request_id)
             released += outcomes.release_outcomes(index, batch.namespace, own)
         if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
             selections = [
-                outcomes.select_outcomes(index, one, predicted, self._now) for one in selections
+                outcomes.select_outcomes(index, one, predicted, self._is_sampled, self._now)
+                for one in selections
             ]
         self._selections = selections
         return [*released, *(one.batch for one in selections)]
+
+    def complete(self, existing: ExistingRows, batches: Sequence[RecordBatch]) -> None:
+        """Add the deployments that sampling may hide, given the batches with their keys."""
+        if self._policy is None:
+            return
+        shared_ids.record_sharing(self._index.execute, existing, batches, self._now)
+        if existing.labels or any(one.labels for one in batches):
+            existing.hidden_users = shared_ids.find_hidden_users(
+                self._index.execute, self._is_sampled
+            )
 
     def report(self, results: tuple[BatchResult, ...]) -> tuple[BatchResult, ...]:
         """Return the outcomes of the submitted batches, given those of the selected ones."""
@@ -68,6 +83,13 @@ class Intake:
     def _has_sampled(self, policy: ArchivePolicy) -> bool:
         lowest = min((policy.sample_rate, *policy.sample_rates.values()))
         return lowest < 1 or bool(self._index.execute(_HAS_SKIPPED, {})[0][0])
+
+    def _is_sampled(self, deployment: str) -> bool:
+        """Return whether the database may lack some of a deployment's predictions."""
+        assert self._policy
+        return self._policy.get_rate(deployment) < 1 or bool(
+            self._index.execute(_HAS_SKIPPED_OWN, {"deployment": deployment})[0][0]
+        )
 
     def _erase_listed(self, batch: RecordBatch) -> None:
         """Erase the requests of subjects on the erasure list."""

@@ -138,8 +138,9 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
         """Also give the rows those labels that were held, because they arrived first."""
         new = super().append_inputs(block)
         if new and self.read_archive_policy():
+            recorded = {block.deployment: {one[0] for one in block.requests}}
             with self._begin_subjects() as index:
-                held = release_outcomes(index, self._namespace, [one[0] for one in block.requests])
+                held = release_outcomes(index, self._namespace, recorded)
             if held:
                 self.append(held)
         return new

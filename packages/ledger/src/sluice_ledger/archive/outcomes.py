@@ -2,13 +2,15 @@
 
 A label need not name its deployment or its user, so only a lookup shows that it is in the sample.
 One without a match may be early. It is *held* for some hours, and released by its prediction.
+If it names a deployment, only that deployment's sample and predictions matter.
 
 It may also be late, or have a wrong request ID. Recording every unsampled ID would cost as much as
 sampling saves, so `unsampled` records only the *probes*: a fixed share of the IDs, at any sample
 rate. A probe that is in neither place is unmatched.
 """
 
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress, groupby
 from typing import Final
@@ -18,7 +20,8 @@ from pydantic_core import from_json, to_json
 from sluice_ledger.archive.policy import select_sample
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.namespaces import qualify
-from sluice_ledger.records import KpiEvent, Label
+from sluice_ledger.records import SHARED, KpiEvent, Label
+from sluice_ledger.scopes import covers, strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 
 HOLD_SECONDS: Final = 6 * 3600
@@ -29,10 +32,12 @@ _HOLD: Final = """
 INSERT INTO held_outcome (request_id, row_index, body, namespace, arrived)
 SELECT {first}, CAST({second} AS integer), {third}, :namespace, :now FROM {rows}
 """
+_HELD: Final = """
+SELECT sequence, namespace, body FROM held_outcome
+WHERE request_id {texts} AND (namespace IN (:namespace, '') OR :namespace = '') ORDER BY sequence
+"""
 _RELEASE: Final = """
-DELETE FROM held_outcome
-WHERE request_id {texts} AND (namespace IN (:namespace, '') OR :namespace = '')
-RETURNING sequence, namespace, body
+DELETE FROM held_outcome WHERE sequence IN (SELECT CAST(value AS bigint) FROM {elements})
 """
 _ADD_PROBES: Final = """
 INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}
@@ -45,9 +50,11 @@ INSERT INTO unsampled (request_id, subject, arrived)
 SELECT {first}, decode({second}, 'hex'), :now FROM {rows}
 """
 _WITH_INPUTS: Final = """
-SELECT request_id FROM review WHERE request_id {texts}
-UNION ALL SELECT request_id FROM input_request WHERE request_id {texts}
+SELECT request_id, deployment FROM review WHERE request_id {texts}
+UNION ALL SELECT request_id, deployment FROM input_request WHERE request_id {texts}
 """
+Predicted = Mapping[str, set[str]]
+"""The requests that each deployment has new predictions or inputs of."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,46 +85,59 @@ def add_probes(index: SubjectIndex, unsampled: Collection[str], now: float) -> i
 
 
 def select_outcomes(
-    index: SubjectIndex, selection: Selection, predicted: set[str], now: float
+    index: SubjectIndex,
+    selection: Selection,
+    predicted: Predicted,
+    is_sampled: Callable[[str], bool],
+    now: float,
 ) -> Selection:
     """Hold the labels and events that match neither a stored request nor one in `predicted`."""
     batch = selection.batch
     records: tuple[Label | KpiEvent, ...] = (*batch.labels, *batch.events)
-    requests = {one.request_id for one in records}
-    missing = requests - predicted - _find_known(index, batch, requests)
-    probes = _select_probes(missing)
-    unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
-    is_unmatched = missing == requests and unmatched == probes and len(probes) >= MIN_PROBES
-    missing -= unmatched
-    if not missing or (is_unmatched and batch.answered_only):
+    missing, fates = dict[str, set[str]](), Counter[str]()
+    for scope in {one.deployment for one in records}:
+        if scope in {"", SHARED} or is_sampled(scope):
+            own = [one.request_id for one in records if one.deployment == scope]
+            missing[scope], fate = _find_missing(index, batch, scope, set(own), predicted)
+            fates[fate] += sum(one in missing[scope] for one in own)
+
+    def is_kept(one: Label | KpiEvent) -> bool:
+        return one.request_id not in missing.get(one.deployment, ())
+
+    if not (held := [one for one in records if not is_kept(one)]):
         return selection
-    held = [one for one in records if one.request_id in missing]
     rows = [(one.request_id, one.row, _format_outcome(one)) for one in held]
     index.run(_HOLD, rows, namespace=batch.namespace, now=now)
-    _link_subjects(index, batch, missing, now)
-    rest, count = selection.rest, len(held)
+    _link_subjects(index, batch, {one.request_id for one in held}, now)
+    labels, events = tuple(filter(is_kept, batch.labels)), tuple(filter(is_kept, batch.events))
+    kept = replace(batch, labels=labels, events=events)
+    requests, rest = {one.request_id for one in kept.records}, selection.rest
     return Selection(
+        replace(kept, subjects=tuple(one for one in batch.subjects if one.request_id in requests)),
         replace(
-            batch,
-            labels=tuple(one for one in batch.labels if one.request_id not in missing),
-            events=tuple(one for one in batch.events if one.request_id not in missing),
-            subjects=tuple(one for one in batch.subjects if one.request_id not in missing),
+            rest,
+            new=rest.new + fates["unanswered"],
+            unanswered=fates["unanswered"],
+            unsampled=fates["unsampled"],
         ),
-        replace(rest, new=rest.new + count, unanswered=count)
-        if is_unmatched
-        else replace(rest, unsampled=count),
-        [place for place, one in enumerate(records) if one.request_id not in missing],
+        [place for place, one in enumerate(records) if is_kept(one)],
     )
 
 
 def release_outcomes(
-    index: SubjectIndex, namespace: str, requests: Collection[str]
+    index: SubjectIndex, namespace: str, predicted: Predicted
 ) -> list[RecordBatch]:
     """Remove and return the held records of some requests, in the order of their arrival."""
+    requests, held = set[str]().union(*predicted.values()), []
+    for sequence, sender, body in index.run(_HELD, requests, namespace=namespace):
+        record = from_json(body)
+        scope, request = record.get("deployment", ""), record["request_id"]
+        if any(request in own and covers(scope, name) for name, own in predicted.items()):
+            held.append((sequence, sender, record))
+    index.run(_RELEASE, [one[0] for one in held])
     batches = []
-    held = sorted(map(tuple, index.run(_RELEASE, requests, namespace=namespace)))
     for sender, rows in groupby(held, lambda one: one[1]):
-        records = [from_json(body) for _, _, body in rows]
+        records = [record for _, _, record in rows]
         labels = tuple(Label(**one) for one in records if "label" in one)
         events = tuple(KpiEvent(**one) for one in records if "label" not in one)
         batches.append(RecordBatch(labels=labels, events=events, namespace=sender))
@@ -130,11 +150,32 @@ def spell_requests(namespace: str, requests: Collection[str]) -> dict[str, str]:
     return {one: one for one in requests} | qualified
 
 
-def _find_known(index: SubjectIndex, batch: RecordBatch, requests: set[str]) -> set[str]:
-    """Return the requests that have stored records, or that are erased."""
+def _find_missing(
+    index: SubjectIndex, batch: RecordBatch, scope: str, requests: set[str], predicted: Predicted
+) -> tuple[set[str], str]:
+    """Return the requests whose records with this scope are held, and the fate of these."""
+    missing = requests.difference(
+        _find_known(index, batch, scope, requests),
+        *(own for name, own in predicted.items() if covers(scope, name)),
+    )
+    probes = _select_probes(missing)
+    unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
+    if missing == requests and unmatched == probes and len(probes) >= MIN_PROBES:
+        return set() if batch.answered_only else missing - unmatched, "unanswered"
+    return missing - unmatched, "unsampled"
+
+
+def _find_known(
+    index: SubjectIndex, batch: RecordBatch, scope: str, requests: set[str]
+) -> set[str]:
+    """Return the requests that have stored records in a scope, or that are erased."""
     keys = spell_requests(batch.namespace if index.resolver.is_shared() else "", requests)
-    found = index.find_stored(keys) | index.find_erased(keys).keys()
-    found.update(one for (one,) in index.run(_WITH_INPUTS, keys))
+    if scope in {"", SHARED}:
+        found = index.find_stored(keys)
+    else:
+        found = {one for one, owner in index.list_scopes(keys) if strip_namespace(owner) == scope}
+    found.update(index.find_erased(keys))
+    found.update(one for one, owner in index.run(_WITH_INPUTS, keys) if covers(scope, owner))
     listed = index.find_listed({one.subject for one in batch.subjects})
     found.update(one.request_id for one in batch.subjects if one.subject in listed)
     return {keys.get(one, one) for one in found}

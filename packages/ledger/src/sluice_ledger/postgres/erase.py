@@ -44,6 +44,9 @@ _ON_DAYS = "request_id {texts} AND day = ANY(CAST(:days AS date[]))"
 _LABELS = (
     f"SELECT request_id, row_index, label, labelled_by, deployment FROM label WHERE {_ON_DAYS}"
 )
+_SCOPES = " UNION ".join(
+    f"SELECT request_id, deployment FROM {one} WHERE {_ON_DAYS}" for one in ("prediction", "label")
+)
 _LINKS = f"SELECT subject, request_id FROM subject WHERE {_ON_DAYS}"
 _REVIEWED = "SELECT request_id FROM review WHERE request_id {texts}"
 COPY_REVIEW_SUBJECTS = """
@@ -93,6 +96,12 @@ class PostgresSubjects(SubjectIndex):
     @override
     def find_stored(self, requests: Collection[str]) -> set[str]:
         return RequestIndex(self._connection).find_stored(requests)
+
+    @override
+    def list_scopes(self, requests: Collection[str]) -> Rows:
+        index = RequestIndex(self._connection)
+        stored = index.find_stored(requests)
+        return self.run(_SCOPES, stored, days=index.days)
 
     @override
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:

@@ -118,6 +118,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
             existing = lookup.load_existing_rows(connection, batches, index)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
             existing.recorded = recorded = subjects.find_recorded(batches)
+            intake.complete(existing, batches)
             aggregator = Aggregator(existing, present, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day, index)

@@ -75,7 +75,7 @@ class PostgresWriter(CountWriter):
         self._write_predictions(commit, now)
         self._write_labels(commit)
         self._write_completions(commit)
-        self.insert("event", commit.list_event_rows())
+        self.write_events(commit)
         conflicts = (*commit.conflicts, *commit.unread_conflicts)
         self.execute(
             _CONFLICT, [{"day": now.day, **one._asdict(), **one.key._asdict()} for one in conflicts]

@@ -24,6 +24,10 @@ _STORED = " UNION ".join(
     f"SELECT request_id FROM {table} WHERE request_id {{texts}}"  # noqa: S608 - constants
     for table in ("prediction", "block", "label", "event")
 )
+_SCOPES = " UNION ".join(
+    f"SELECT request_id, deployment FROM {table} WHERE request_id {{texts}}"  # noqa: S608
+    for table in ("prediction", "block", "label")
+)
 _LINKS = "SELECT subject, request_id FROM subject WHERE request_id {texts}"
 _SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
 
@@ -62,6 +66,10 @@ class SqliteSubjects(SubjectIndex):
     @override
     def find_stored(self, requests: Collection[str]) -> set[str]:
         return {one for (one,) in self.run(_STORED, requests)}
+
+    @override
+    def list_scopes(self, requests: Collection[str]) -> Rows:
+        return self.run(_SCOPES, requests)
 
     @override
     def load_outcomes(self, requests: Collection[str]) -> tuple[Rows, Rows]:

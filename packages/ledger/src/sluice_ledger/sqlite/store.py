@@ -158,6 +158,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             existing = lookup.load_for_batches(connection, batches, self._parsers)
             subjects.complete(existing, (one for batch in batches for one in batch.predictions))
             existing.recorded = recorded = subjects.find_recorded(batches)
+            intake.complete(existing, batches)
             aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)

@@ -57,7 +57,7 @@ class SqliteWriter(CountWriter):
         self.insert("label", commit.list_label_rows())
         self.execute(_CORRECTION, [commit.describe(one) for one in commit.corrections])
         execute(_COMPLETION, [(number, *key, by) for number, key, by, _, _ in commit.completions])
-        self.insert("event", commit.list_event_rows())
+        self.write_events(commit)
         self.write_counts(commit, now)
         self.write_monitoring(commit, now)
         self.connection.execute(_MOMENT, (now.tick, before.last + 1))
