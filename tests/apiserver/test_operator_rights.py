@@ -1,6 +1,7 @@
 """An operator's lifecycle under the chart's roles uses all of their permissions and no others."""
 
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from itertools import count
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 from sluice_kube.resources import (
     AUTOSCALER,
     MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
     SELDON_SERVER,
@@ -75,6 +77,7 @@ def live(stage: Stage) -> None:
     sent_home = stage.until("with-servers", is_rolled_back)["history"][-1]["revision"]["name"]
     eventually(lambda: stage.get(SELDON_SERVER, sent_home) == {}, within=60, every=0.2)
     scale(stage)
+    report_incident(stage)
     for name in DEPLOYMENTS:
         command = ("delete", "modeldeployment", name, "-n", NAMESPACE, "--timeout=60s", "--wait")
         assert stage.plane.kubectl(*command).returncode == 0
@@ -92,6 +95,18 @@ def scale(stage: Stage) -> None:
             within=60,
             every=0.2,
         )
+
+
+def report_incident(stage: Stage) -> None:
+    """Make the operator read a monitor's event."""
+    name = "of-core-1"
+    body = {"metadata": {"name": name, "namespace": NAMESPACE}, "spec": {"deployment": name}}
+    event = {"id": "msg_1", "type": "incident_opened", "time": datetime.now(UTC).isoformat()}
+    status = {"state": "Alarm", "events": [event]}
+    stage.cluster.replace_status(
+        MODEL_MONITOR, {**stage.cluster.create(MODEL_MONITOR, body), "status": status}
+    )
+    stage.until(name, lambda status: status.get("lastMonitorEvent") == "msg_1")
 
 
 def is_healthy(status) -> bool:
