@@ -48,6 +48,7 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import Label, Prediction
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 
 SHIPMENT = 500  # a server with 1,000 requests a second ships twice a second
@@ -217,13 +218,13 @@ def _sqlite_size(path: Path) -> Size:
     def read() -> int:  # the file's own size lags behind its WAL
         with closing(sqlite3.connect(path)) as connection:
             query = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-            return connection.execute(query).fetchone()[0]
+            return int(connection.execute(query).fetchone()[0])
 
     return read
 
 
 def _database_size(connection: psycopg.Connection, name: str) -> Size:
-    return lambda: connection.execute("SELECT pg_database_size(%s)", [name]).fetchone()[0]
+    return lambda: connection.execute("SELECT pg_database_size(%s)", [name]).fetchall()[0][0]
 
 
 def _free_port() -> int:
@@ -258,12 +259,23 @@ def _run_postgres(folder: Path, port: int) -> AbstractContextManager[Any]:
     initdb = Path(shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb")))
     data = folder / "postgres"
     data.mkdir()
-    options = {"cwd": data}
+    options: dict[str, Any] = {"cwd": data}
     if os.getuid() == 0:  # PostgreSQL does not run as root
         folder.chmod(0o755)
         shutil.chown(data, "nobody")
         options["user"] = "nobody"
-    create = [initdb, "-D", data, "-U", "sluice", "-A", "trust", "-E", "UTF8", "--no-sync"]
+    create: list[Any] = [
+        initdb,
+        "-D",
+        data,
+        "-U",
+        "sluice",
+        "-A",
+        "trust",
+        "-E",
+        "UTF8",
+        "--no-sync",
+    ]
     subprocess.run(create, check=True, capture_output=True, **options)
     command = [initdb.resolve().with_name("postgres"), "-D", data, "-h", "127.0.0.1", "-k", ""]
     command += ["-p", str(port), "-c", "autovacuum=off"]  # it would run in another measurement
@@ -335,7 +347,7 @@ def _compare(stack: ExitStack, rows: int, days: int) -> dict[str, tuple[Cost, ..
     baselines = _measure_baselines("with 20 inputs", wide, SHIPMENT, folder, database)
     inputs = _measure_inputs("PostgreSQL: the 20 inputs alone", http, size, table, features)
     total = Cost(*np.add(inputs, results["PostgreSQL: one-row requests"][0]))
-    return results | {"PostgreSQL: with 20 inputs": (total, *baselines)}
+    return {**results, "PostgreSQL: with 20 inputs": (total, *baselines)}
 
 
 def _open_sampled(
@@ -347,6 +359,7 @@ def _open_sampled(
     if given.sqlite:
         (folder / POLICY_FILE).write_text(policy.model_dump_json())
         local = stack.enter_context(closing(open_ledger(f"sqlite:///{folder}/ledger.db")))
+        assert isinstance(local, SqliteLedger)
         return local, _sqlite_size(folder / "ledger.db"), local.flush_archive
     url = f"postgresql+psycopg://sluice@127.0.0.1:{port}/ledger"
     settings = {"ARCHIVE": policy.location, "SAMPLE_RATE": policy.sample_rate}
@@ -385,7 +398,7 @@ def _compare_sampled(stack: ExitStack, given: argparse.Namespace) -> dict[str, t
             moved = _measure("", len(table), size, lambda _: maintain(), [None])
         rounds.append([np.add(written, moved), *baselines])
     name = f"{'SQLite' if given.sqlite else 'PostgreSQL'}: a sample of {given.sample_rate:.1%}"
-    means = map(Cost._make, np.mean(rounds, axis=0))
+    means = map(Cost._make, np.array(rounds).mean(axis=0))
     results = {name: tuple(map(_report, (name, "Parquet", "COPY"), means))}
     rows = sum(pyarrow.parquet.read_metadata(one).num_rows for one in folder.glob("archive/*/*"))
     assert rows == len(rounds) * len(table)
