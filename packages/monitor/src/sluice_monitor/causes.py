@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from datetime import timedelta
+from typing import Final
 
 from sluice_core.api.incident import MAX_CAUSES, Cause
 from sluice_core.api.modelmonitor import Signal
@@ -9,6 +11,9 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.drift import judge_drifted_inputs
 from sluice_monitor.finding import Finding
+
+ONSET: Final = timedelta(days=1)
+"""Alarms that begin within this time belong to the same fault."""
 
 
 def list_causes(found: Assessment) -> Iterator[Cause]:

@@ -24,7 +24,7 @@ from sluice_monitor.state import EarlierRevision, MonitorState
 
 MIN_OVERRULING_LABELS: Final = 300
 """With fewer labels, the absence of an alarm says little about a predecessor's decay."""
-_CAUSE: Final = "earlier revision"
+EARLIER_CAUSE: Final = "earlier revision"
 _FEW_LABELS: Final = frozenset({"NoLabels", "TooFewLabels"})
 _UNDECIDED: Final = frozenset({"Inconclusive", "BaselineOutdated", "NoBaseline"})
 """Reasons that remain although the labels are evaluated."""
@@ -94,7 +94,7 @@ def _report_decay(decayed: Sequence[EarlierRevision], own: Finding, state: Monit
             reason=EARLIER_DECAYED,
             message=f"Late labels show decay of {_name(newest)}. {state.model} may be affected"
             f" too: its own labels do not rule that out yet. {_quote(newest)}",
-            causes={_CAUSE: max(newest.decay.causes.values(), default=1)},
+            causes={EARLIER_CAUSE: max(newest.decay.causes.values(), default=1)},
         )
     if own.alarm is False or own.is_suspected:
         return own

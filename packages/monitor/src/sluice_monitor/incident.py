@@ -19,9 +19,10 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.text import format_message
 
 from sluice_monitor.assessment import Assessment
-from sluice_monitor.causes import drop_ended, hide_known, list_causes, merge_causes
+from sluice_monitor.causes import ONSET, drop_ended, hide_known, list_causes, merge_causes
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.finding import Finding
+from sluice_monitor.further_decay import has_further_decay, list_unsettled
 from sluice_monitor.runbook import RUNBOOK, format_link
 
 WARNING, INFO = "warning", "info"
@@ -29,8 +30,6 @@ MAX_QUIET: Final = timedelta(days=1)
 """An incident closes after half of its duration without an alarm, or after this at most."""
 MAX_RELAPSE: Final = timedelta(days=8)
 """If an alarm recurs within this time, its incident needs twice that gap of quiet to close."""
-ONSET: Final = timedelta(days=1)
-"""Alarms that begin within this time belong to the same fault."""
 _CONSEQUENCES: Final = {Signal.ANSWER_DRIFT, Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE}
 """Signals that can follow a change of the inputs, sometimes weeks later."""
 
@@ -122,7 +121,7 @@ def _follow(
     if revision != deployment.stable.name and not _is_only_override(status, seen):
         message = f"{deployment.stable.uri} was promoted and replaced {revision}"
         return _close(status, "Replaced", message, seen.now)
-    if _has_new_fault(status, seen):
+    if _has_new_fault(status, seen) or has_further_decay(status, seen.found, seen.now):
         return _close(
             status, "Superseded", "A new incident was opened for a further change", seen.now
         )
@@ -176,9 +175,8 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         "signals": tuple(dict.fromkeys([*status.signals, *(one.signal.value for one in news)])),
         "evidence": (*status.evidence, *columns),
     }
-    causes = (
-        c for c in list_causes(found) if _is_at_onset(status, seen) or c.signal in _CONSEQUENCES
-    )
+    unsettled = list_unsettled(status, found, seen.now)
+    causes = (c for c in unsettled if _is_at_onset(status, seen) or c.signal in _CONSEQUENCES)
     changes["causes"] = merge_causes(*status.causes, *causes)
     worst = found.alarms[0]
     severity = INFO if worst.is_minor else WARNING
@@ -202,8 +200,11 @@ def _escalate_on_decay(status: IncidentStatus, seen: Observation) -> dict[str, o
     decay = next((one for one in seen.found.alarms if one.signal is Signal.DECAY), None)
     if decay is None or Signal.DECAY in status.signals:
         return {}
+    summary = f"{decay.message} Earlier: {status.summary}"
+    if status.opened_at == seen.now:  # the cause that superseded an incident stays first
+        summary = f"{status.summary} Also: {decay.message}"
     return {
-        "summary": format_message(f"{decay.message} Earlier: {status.summary}"),
+        "summary": format_message(summary),
         "state": IncidentState.OPEN,
         "decay_joined_at": seen.now,
     }
