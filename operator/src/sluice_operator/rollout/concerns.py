@@ -10,7 +10,7 @@ from sluice_core.types import Verdict
 from sluice_judge.gates import can_tally
 from sluice_judge.hypothesis import ACCURACY
 from sluice_judge.pair_evidence import FINDINGS, Concern
-from sluice_judge.pairs.assessment import assess
+from sluice_judge.pairs.assessment import assess, describe_recent_loss
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.review_update import ENOUGH_ROWS
 from sluice_judge.verdict import summarize
@@ -35,7 +35,30 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
         return None
     if state.doubt:
         return state.doubt
-    state = state.deciding
+    concern = _get_mature_concern(gate, state.deciding)
+    is_mild = concern in {None, Concern.SUSPECTED}
+    return Concern.RECENT_LOSS if is_mild and _is_contradicted(gate, state) else concern
+
+
+def _is_contradicted(gate: Gate, state: GateState) -> bool:
+    """Return whether newer labels show a loss, although the gate would let the candidate pass."""
+    live, verdict = state.evidence, state.deciding.evidence.verdict
+    if not (live.paired and live.paired.recent_loss) or verdict is Verdict.HARM:
+        return False
+    return verdict is Verdict.SAFE or (gate.role is GateRole.GUARDRAIL and live.samples > 0)
+
+
+def drop_recent_losses(status: Status) -> Status:
+    """Leave it to mature labels to overturn a promotion."""
+    gates = {
+        name: replace(one, evidence=replace(one.evidence, paired=replace(paired, recent_loss=None)))
+        for name, one in status.gates.items()
+        if not status.on_trial and (paired := one.evidence.paired) and paired.recent_loss
+    }
+    return replace(status, gates={**status.gates, **gates}) if gates else status
+
+
+def _get_mature_concern(gate: Gate, state: GateState) -> Concern | None:
     if state.evidence.verdict is Verdict.HARM and gate.on_harm is OnHarm.PAUSE:
         return Concern.HARM
     if state.evidence.paired and state.evidence.paired.concern:
@@ -199,6 +222,13 @@ def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Mess
 
 
 def _format_figures(state: GateState, concern: Concern) -> str:
+    recent = state.evidence.paired and state.evidence.paired.recent_loss
+    if concern is Concern.RECENT_LOSS and recent:
+        return describe_recent_loss(state.test, recent)
+    return _format_mature_figures(state, concern)
+
+
+def _format_mature_figures(state: GateState, concern: Concern) -> str:
     if state.backtest and state.rests_on_backtest:
         if claim := state.backtest.claim:
             return (

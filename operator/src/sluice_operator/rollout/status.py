@@ -476,6 +476,7 @@ class Status:
         wanted = concerns or set(Concern) - {
             Concern.SUSPECTED,
             Concern.UNTRUSTED,
+            Concern.RECENT_LOSS,
             *READING_CONCERNS,
         }
         return any(f"{gate}/{concern}" in self.accepted for concern in wanted)

@@ -17,6 +17,7 @@ from sluice_judge.update import problem_of, update
 from sluice_operator.rollout.anchor_gates import is_anchored
 from sluice_operator.rollout.backtest import update_backtest
 from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.rollout.concerns import drop_recent_losses
 from sluice_operator.rollout.doubts import note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
@@ -62,6 +63,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         old, new = status.gates.get(window.gate), added.gates.get(window.gate)
         is_idle = status.is_following and not status.judged_revision
         status = status if is_idle and not has_news(old, new, window) else added
+    status = drop_recent_losses(status)
     status = replace(
         apply_user_traffic(before, note_shared_failures(spec, before, status, seen), seen),
         stable_away=_is_stable_down(status, seen),

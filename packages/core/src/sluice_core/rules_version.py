@@ -10,6 +10,6 @@ UNIT_RULES = 2
 HOLD_RULES = 3
 """One guard checks every result against the holds. See `rollout/before_holds.py`."""
 SERVER_RULES = 4
-"""A replaced model behind a URL gets no traffic, a change of `otherPaths` needs no steps, and
-failures that two servers share cause no rollback."""
+"""A replaced model behind a URL gets no traffic, a change of `otherPaths` needs no steps,
+failures that two servers share cause no rollback, and a loss on immature labels pauses."""
 CURRENT_RULES = SERVER_RULES

@@ -25,6 +25,8 @@ class Concern(StrEnum):
     """Some of the candidate's predictions are so large that the gate limits them."""
     PERIOD_LOSS = "PeriodLoss"
     """The candidate loses in the latest period, but is not proven worse overall."""
+    RECENT_LOSS = "RecentLoss"
+    """The candidate loses on newer predictions, whose labels are not mature yet."""
     CUMULATIVE_LOSS = "CumulativeLoss"
     """The candidate and earlier promotions together lose more than the margin."""
     NO_ANCHOR = "NoAnchor"
@@ -52,6 +54,7 @@ FINDINGS = {
     Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
     Concern.OUTLIERS: "found predictions that are over 100 times as large as the usual ones",
     Concern.PERIOD_LOSS: "found a loss in the latest period, which alone proves no harm",
+    Concern.RECENT_LOSS: "found a loss on newer predictions, whose labels are not mature yet",
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",
     Concern.NO_ANCHOR: "cannot compare the candidate with the best earlier model",
     Concern.UNTRUSTED: "has a finding from an untrusted backtest",
@@ -103,6 +106,17 @@ class ReviewEvidence:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RecentLoss:
+    """What the labels of the latest predictions show before they are mature."""
+
+    since: int
+    """When the period began, on the tally's clock."""
+    labels: int
+    loss: float | None
+    """In the unit of the margin. None if that is a share of stable's value, which is 0."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PairEvidence:
     """The sums of the attempt, and what their latest evaluation found."""
 
@@ -131,3 +145,4 @@ class PairEvidence:
     is_tentative: Annotated[bool, Field(exclude_if=operator.not_)] = False
     day_effect: Annotated[float, Field(exclude_if=lambda one: one == 1)] = 1.0
     """See `pairs.units.Units` for all three."""
+    recent_loss: Annotated[RecentLoss | None, Field(exclude_if=operator.not_)] = None

@@ -12,7 +12,7 @@ from sluice_judge.error_gain import Gain
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.label import is_mismatch
-from sluice_judge.pair_evidence import Concern
+from sluice_judge.pair_evidence import Concern, RecentLoss
 from sluice_judge.pairs import table
 from sluice_judge.pairs.periods import Periods, format_days, format_span
 from sluice_judge.pairs.sample import UsableTally
@@ -213,6 +213,15 @@ def _round_up(count: float) -> int:
     whole = ceil(round(count, 6))
     step: int = 10 ** max(len(str(whole)) - 2, 0)
     return ceil(whole / step) * step
+
+
+def describe_recent_loss(test: GateHypotheses, found: RecentLoss) -> str:
+    """Give the size and the period of a loss on labels that are not mature."""
+    size = (
+        "more than the margin" if found.loss is None else f"about {format_loss(test, found.loss)}"
+    )
+    start = f"from {format_span(found.since)} into" if found.since else "since the start of"
+    return f"the candidate loses {size} on {format_count(found.labels, 'label')} {start} the shadow"
 
 
 def format_loss(test: GateHypotheses, loss: float) -> str:

@@ -17,7 +17,7 @@ from sluice_judge.e_values import BoolArray, FloatArray, log_e_value
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.pair_evidence import LabelProblem
 from sluice_judge.pairs import table
-from sluice_judge.pairs.rows import FLAGGED_LEVEL
+from sluice_judge.pairs.rows import FLAGGED_LEVEL, Places
 
 MIN_OUTCOMES = 5
 """Labels of each outcome without which a sample proves nothing."""
@@ -99,6 +99,12 @@ def _count_rarer(tally: Tally, sums: FloatArray) -> FloatArray:
     return marked if tally.is_numeric else np.minimum(marked, sums[..., table.LABELLED] - marked)
 
 
+def find_ages(tally: Tally, count: int) -> Places:
+    """Return the age in seconds of the end of each of `count` cohorts."""
+    ends = table.find_cohort_length(tally.newest) * np.arange(1, count + 1)
+    return tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
+
+
 def _find_mature(
     test: GateHypotheses, tally: Tally, sums: FloatArray
 ) -> tuple[BoolArray, LabelProblem | None]:
@@ -107,9 +113,7 @@ def _find_mature(
     corrections = max(MIN_OUTCOMES, _PROVISIONAL * float(_count_rarer(tally, total)))
     if not maturity and total[table.CORRECTED] >= corrections:
         maturity, problem = _infer_maturity(tally), LabelProblem.PROVISIONAL
-    ends = table.find_cohort_length(tally.newest) * np.arange(1, len(sums) + 1)
-    ages = tally.now - np.minimum(ends, tally.newest + table.SHORTEST_COHORT_SECONDS)
-    mature = (ages >= maturity) | (not maturity)
+    mature = (find_ages(tally, len(sums)) >= maturity) | (not maturity)
     pairs, received = sums[:, table.PAIRS] * mature, sums[:, table.RECEIVED] * mature
     has_defaults = sums[:, table.LABELLED] * mature > received
     if has_defaults.any() and (is_silent := _find_silent(pairs, received) & has_defaults).any():

@@ -22,6 +22,7 @@ from sluice_judge.pair_evidence import Concern, LabelProblem, PairEvidence
 from sluice_judge.pairs import table
 from sluice_judge.pairs.losses import Accuracy
 from sluice_judge.pairs.measure import Proof, split_moments
+from sluice_judge.pairs.recent_loss import find_recent_loss
 from sluice_judge.pairs.review_update import judge_reviews
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.selection import are_selective
@@ -84,6 +85,7 @@ def _judge_labels(
         paired,
         problem=usable.selection.problem,
         selective_since=_track_selection(test, paired, usable),
+        recent_loss=find_recent_loss(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
         holds_provisionally=_holds_provisionally(overall, paired, usable),
         loss=round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS),

@@ -87,6 +87,7 @@ CONCERNS: Final[dict[str, str]] = {
     Concern.TOTAL_MOVED: "no labels justify the change",
     Concern.OUTLIERS: "some predictions are over 100 times the usual size",
     Concern.PERIOD_LOSS: "it is worse in the latest period",
+    Concern.RECENT_LOSS: "it is worse on newer labels, which are not mature yet",
     Concern.NO_ANCHOR: "it cannot be compared with the best earlier model",
     Concern.CUMULATIVE_LOSS: "this and earlier releases together exceed the margin",
     Concern.UNTRUSTED: "an untrusted backtest reports harm or a trade-off",

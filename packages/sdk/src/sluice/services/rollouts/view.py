@@ -20,6 +20,7 @@ RolloutView = dict[str, Any]
 SHARE_METRICS = frozenset({Metric.ACCURACY, Metric.DETECTION, Metric.TOP_PRECISION})
 """The metrics whose segments show a percentage."""
 _CONCERNS: Mapping[str, str] = {
+    Concern.RECENT_LOSS: "Recent loss",
     Concern.NO_ANCHOR: "No anchor",
     Concern.CUMULATIVE_LOSS: "Cumulative loss",
     Concern.UNTRUSTED: "Untrusted finding",
