@@ -4775,8 +4775,8 @@ spec:
                     concern:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`,
-                        `NoAnchor`, `PeriodLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`,
-                        `Withdrawn` or `Suspected`.'
+                        `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`,
+                        `SharedFailures`, `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:
@@ -5542,6 +5542,10 @@ spec:
                 description: ID of the monitor's last event that was added to `notifications`.
                 type: string
                 maxLength: 128
+              notifiedStall:
+                description: When data stopped in the last stall that was added to `notifications`.
+                type: string
+                format: date-time
               stream:
                 description: State and lag of the consumers of `spec.stream`.
                 type: object

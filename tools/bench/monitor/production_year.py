@@ -236,9 +236,8 @@ def judge(
 
 
 def list_calls(site: Installation) -> list[Row]:
-    """Return the messages so far that need a user. A superseded candidate needs none."""
-    calls = (one for one in site.messages if one["type"].endswith(CALLS))
-    return [_describe(one) for one in calls if one["data"].get("outcome") != "Superseded"]
+    """Return the messages so far that need a user."""
+    return [_describe(one) for one in site.messages if one["type"].endswith(CALLS)]
 
 
 def _find_stop(calls: list[Row], scenario: Scenario) -> Row | None:

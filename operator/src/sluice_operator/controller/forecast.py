@@ -27,6 +27,9 @@ _DAY_SECONDS: Final = 86_400
 _MAX_SECONDS: Final = 3650 * _DAY_SECONDS
 _COHORTS: Final = 3
 """Mature labels are counted this many times per `labels.maturity`."""
+_NOTIFY_AFTER: Final = timedelta(hours=1)
+_FIRST_LABELS: Final = timedelta(days=1)
+"""A shorter silence sends no notification. The first labels may wait for a daily upload too."""
 _PASSING: Final = frozenset({HoldKind.ANALYSIS, HoldKind.PAUSE_STEP, HoldKind.ROUTER})
 """The holds that time or samples end."""
 _COUNTING: Final = frozenset({None, "Users", "Bursts"})
@@ -53,6 +56,19 @@ class Forecaster:
         for one in self.status.holds:
             is_silent = one.kind == HoldKind.ANALYSIS and self._silent
             yield one.model_copy(update=self._describe_silence(one)) if is_silent else one
+
+    def find_notified_stall(self) -> str | None:
+        """Return when the data stopped in the latest stall that is worth a notification."""
+        known: str | None = self.before.get("notifiedStall")
+        is_shown = any(one.kind == HoldKind.ANALYSIS for one in self.status.holds)
+        starts = [format_timestamp(at) for k, at in self._silent.items() if self._has_lasted(k, at)]
+        return max(starts) if is_shown and starts and min(starts) > (known or "") else known
+
+    def _has_lasted(self, name: str, since: datetime) -> bool:
+        state = self.status.gates[name]
+        is_first = state.test.kind not in BURST_METRICS and not state.evidence.samples
+        silence = self.now - max(since, self.status.step_since or since)
+        return silence >= _NOTIFY_AFTER + _FIRST_LABELS * is_first
 
     @cached_property
     def _analyses(self) -> Mapping[int, AnalysisStep]:

@@ -44,6 +44,7 @@ from sluice_operator.kubernetes.relays import read_templates
 from sluice_operator.notifications.events import (
     Transition,
     build_notifications,
+    build_stall_notification,
     convert_monitor_events,
 )
 from sluice_operator.notifications.outbox import Outbox
@@ -144,7 +145,11 @@ class ObjectMemory(Memory):
         matters = persistent_part(status) != persistent_part(state.saved)
         self.is_due = self._is_due(done, now)
         if matters or unread or self._has_new_settings() or not told or self.is_due:
-            self._write(done, headline, matters=matters)
+            shown = done.view.to_dict(self.body)
+            if self._add_stall(result, shown):
+                self.remember(result)  # the same write must store the notification
+                return
+            self._write(done, shown, headline, matters=matters)
         state.status, state.notifications = status, outbox.entries
         state.last_monitor_event = last_event
         self.notifier.commit(key, outbox)
@@ -158,20 +163,35 @@ class ObjectMemory(Memory):
 
     def _prepare_outbox(self, key: tuple[str, str], result: Reconciliation) -> Outbox:
         """Add this pass's notifications. Each comes with a change that requires a status write."""
-        transition = Transition(
+        transition = self._build_transition(result)
+        monitored = convert_monitor_events(self.monitor_events, self.state.last_monitor_event)
+        entries = *self.state.notifications, *monitored, *build_notifications(transition)
+        return self.notifier.prepare(key, result.spec, entries, result.seen.now)
+
+    def _build_transition(self, result: Reconciliation) -> Transition:
+        return Transition(
             spec=result.spec,
             before=result.before,
             decision=result.decision,
             name_model=lambda revision: name_model(revision, self.state.external.registry),
         )
-        monitored = convert_monitor_events(self.monitor_events, self.state.last_monitor_event)
-        entries = *self.state.notifications, *monitored, *build_notifications(transition)
-        return self.notifier.prepare(key, result.spec, entries, result.seen.now)
 
-    def _write(self, done: ReconcileResult, headline: tuple[object, ...], *, matters: bool) -> None:
+    def _add_stall(self, result: Reconciliation, shown: Plain) -> bool:
+        """Add a notification if the status shows a new stall, and return whether it does."""
+        state, since = self.state, shown.get("notifiedStall")
+        stored = (self.body.get("status") or {}).get("notifiedStall")
+        if not since or since in {stored, state.notified_stall}:
+            return False
+        entry = build_stall_notification(self._build_transition(result), shown, result.seen.now)
+        state.notifications, state.notified_stall = (*state.notifications, entry), since
+        return True
+
+    def _write(
+        self, done: ReconcileResult, shown: Plain, headline: tuple[object, ...], *, matters: bool
+    ) -> None:
         state, status = self.state, done.after
         try:
-            write_status(self.cluster, self.store, state, self.body, done.view.to_dict(self.body))
+            write_status(self.cluster, self.store, state, self.body, shown)
         except (ConflictError, NotFoundError):
             raise
         except ClusterError as error:

@@ -210,6 +210,8 @@ class DeploymentState:
     """The notifications that were undelivered in the last pass."""
     last_monitor_event: str = ""
     """The ID of the monitor's last event that was added to them."""
+    notified_stall: str = ""
+    """The start of the last stall that was added to them, even if no write has stored it."""
     headline: tuple[object, ...] = ()
     """The conditions and observed traffic as last written."""
     headline_seen: tuple[object, ...] = ()

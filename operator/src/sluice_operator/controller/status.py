@@ -197,6 +197,7 @@ class StatusView:
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
+            "notifiedStall": forecaster.find_notified_stall(),
             "lastMonitorEvent": self.external.last_monitor_event or None,
             "stream": self.external.stream.to_dict() if self.external.stream else None,
             "governance": _governance(status, self.external),

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
 from itertools import takewhile
 from uuid import uuid4
 
+from sluice_core.api.holds import HoldKind
 from sluice_core.api.modelmonitor import MonitorEvent, MonitorEventType
 from sluice_core.api.status import NotificationStatus
 from sluice_core.api.v1alpha1 import Spec
@@ -13,6 +15,7 @@ from sluice_core.message import get_code
 from sluice_core.phase import Outcome
 from sluice_core.text import format_message
 from sluice_core.types import Event, Revision
+from sluice_kube.interface import Plain
 
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.follow_up import OVERTURNED
@@ -99,6 +102,27 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
         )
 
 
+def build_stall_notification(
+    transition: Transition, shown: Plain, now: datetime
+) -> NotificationStatus:
+    """Return the notification for a status whose analysis no longer receives data."""
+    status, name = transition.decision.status, transition.name_model
+    hold = next(one for one in shown["holds"] if one["kind"] == HoldKind.ANALYSIS)
+    assert status.candidate is not None
+    return NotificationStatus(
+        id=create_id(),
+        type=EventType.WAITING,
+        time=now,
+        attempt=status.attempt,
+        revision=status.candidate.name,
+        model=format_message(name(status.candidate)),
+        baseline=format_message(name(status.stable)) if status.stable else "",
+        reason="NoData",
+        message=format_message(f"{hold['message']}. {hold['remedy']}"),
+        peak_weight=status.peak_weight,
+    )
+
+
 def convert_monitor_events(events: Sequence[MonitorEvent], last: str) -> list[NotificationStatus]:
     """Return the monitor's events after the one with the ID `last`, oldest first."""
     new = [*takewhile(lambda one: one.id != last, events)]
@@ -126,6 +150,12 @@ def _find_peak_weight(event: Event, after: Status) -> int:
     return 0 if has_not_started else after.peak_weight
 
 
+def _is_routine_replacement(event: Event, spec: Spec, after: Status) -> bool:
+    """Retraining replaces undecided shadows. No client is affected, and `started` follows."""
+    is_retrained = spec.retraining is not None and not spec.is_external
+    return event.reason == Outcome.SUPERSEDED and is_retrained and not after.peak_weight
+
+
 def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, str] | None:
     """Return the type, reason and message of the event's notification, if it has one."""
     if event.reason == "StepStarted" and spec.strategy.plan[after.step].approval is not None:
@@ -135,7 +165,7 @@ def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, 
         return EventType.WAITING, "Clearance", event.message
     if event.reason in {"PreviewOpened", "PreviewUnavailable"}:
         return EventType.WAITING, "Preview", event.message
-    kind = _TYPES.get(event.reason)
+    kind = None if _is_routine_replacement(event, spec, after) else _TYPES.get(event.reason)
     if kind is None or (spec.is_external and event.reason in {"Initializing", "Adopted"}):
         return None
     if kind is EventType.WAITING and after.pause is not None:

@@ -7,25 +7,34 @@ import socket
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+import numpy as np
 import pytest
 import yaml
 from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from prometheus_client import CollectorRegistry
+from sluice_core.api.retraining import Retraining
 from sluice_core.api.status import MAX_NOTIFICATIONS, ModelDeploymentStatus, NotificationStatus
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
+from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.notifications.outbox import Audience, build_outbox
 from sluice_operator.notifications.receivers import ReceiversFile
+from sluice_operator.simulation.behaviour import Traffic
+from sluice_operator.simulation.shadow import ShadowRollout
 from standardwebhooks import Webhook
 from support.eventually import eventually
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name, wanted
+from support.rollout.pairs import CLASSIFY, build_pairs
 from support.servers.receiver import run_endpoint
 
 KEY = "whsec_" + base64.b64encode(b"k" * 32).decode()
+RETRAINING = Retraining(project="sluice.yaml")
+MIRROR = {"mirror": {"percent": 100}}
 APPROVAL = {"type": "Canary", "steps": [{"setWeight": 20}, {"approval": {}}]}
 
 
@@ -139,6 +148,56 @@ def test_an_undo_during_the_bake_is_a_rollback_and_a_later_one_has_the_reason_un
     )
     assert list_types(hook)[-2:] == ["started", "promoted"]
     assert [(one["model"], one["reason"]) for one in sent[-2:]] == [("churn/1", "Undo")] * 2
+
+
+@pytest.mark.parametrize(
+    ("step", "is_retrained", "is_sent"),
+    [(MIRROR, True, False), (MIRROR, False, True), ({"setWeight": 20}, True, True)],
+)
+def test_only_a_shadow_that_retraining_can_replace_ends_silently(step, is_retrained, is_sent):
+    steps = [step, {"pause": {"duration": "1h"}}, {"setWeight": 50}]
+    policy = wanted("1", strategy=APPROVAL | {"steps": steps}).spec
+    rollout, pairs = ShadowRollout(policy, CLASSIFY), build_pairs([["1"], ["1"]], np.array(["1"]))
+    rollout.start(pairs)
+    rollout.start(pairs)
+    policy = policy.model_copy(update={"retraining": RETRAINING if is_retrained else None})
+    transitions = (
+        Transition(spec=policy, before=one.before, decision=one.decision, name_model=str)
+        for one in rollout.passes
+    )
+    sent = [entry.type for one in transitions for entry in build_notifications(one)]
+    assert rollout.status.history[-1].outcome == "Superseded"
+    assert sent[2:] == ["started", *["rolled_back"] * is_sent, "started"]
+
+
+@pytest.mark.slow
+def test_each_long_stall_is_reported_once(local, hook):
+    def count_after(minutes, rate=1e-9):
+        local.world.traffic = Traffic(per_second=rate)
+        for _ in range(2):
+            local.pass_time(timedelta(minutes=minutes / 2))
+            local.deliver()
+        return list_types(hook).count("waiting")
+
+    def restart():
+        """Use intervals with which a jump of the clock does not count as sleep."""
+        local.restart()
+        local.notifier.reload()
+        parts = local.home, local.world.clients, local.hear, lambda: local.seconds
+        local.controller = Controller(*parts, notifier=local.notifier, intervals=PollIntervals())
+
+    gate = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.5"}
+    steps = [{"setWeight": 20}, {"analysis": {"gates": ["slo"], "maxDuration": "48h"}}]
+    policy = {"strategy": APPROVAL | {"steps": steps}, "gates": [gate | {"minSamples": 10**6}]}
+    local.wants("1").until(Phase.HEALTHY).home.apply(wanted("2", **policy))
+    local.until(Phase.PROGRESSING).run(2)
+    restart()
+    assert (count_after(2, 1), count_after(50), local.stored.holds[0].needs_user) == (0, 0, True)
+    assert count_after(20) == 1
+    sent = hook.accepted[-1].json["data"]
+    assert (sent["reason"], sent["model"], "slo" in sent["message"]) == ("NoData", "churn/2", True)
+    restart()
+    assert [count_after(70), count_after(2, 1), count_after(600)] == [1, 1, 2]
 
 
 def test_notifications_survive_an_outage_and_a_restart_with_their_ids(local, hook, caplog):

@@ -337,7 +337,7 @@ class GateStatus(StatusModel):
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `NoAnchor`, `PeriodLoss`,
-    `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`, `Withdrawn` or
+    `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`, `Withdrawn` or
     `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
@@ -861,6 +861,8 @@ class ModelDeploymentStatus(StatusModel):
     """Undelivered notifications, oldest first."""
     last_monitor_event: Word = Field(default="", exclude_if=lambda name: not name)
     """ID of the monitor's last event that was added to `notifications`."""
+    notified_stall: Instant | None = Field(default=None, exclude_if=lambda at: not at)
+    """When data stopped in the last stall that was added to `notifications`."""
     stream: StreamStatus | None = None
     """State and lag of the consumers of `spec.stream`."""
     governance: GovernanceStatus | None = None
