@@ -95,7 +95,7 @@ def measure(case: Case, given: Options) -> dict[str, float]:
 
 def main() -> int:
     """Simulate, print and save the results."""
-    given = options("Pauses for a loss on immature labels.", runs=100, quick=2)
+    given = options("Pauses for a loss on immature labels.", runs=50, quick=2)
     report = Report(name="judge-recent-loss", options=given)
     rows = {name: measure(case, given) for name, case in CASES.items()}
     lines = [(name, *(f"{one:.0%}" for one in row.values())) for name, row in rows.items()]
