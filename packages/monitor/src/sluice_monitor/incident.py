@@ -202,7 +202,7 @@ def _escalate_on_decay(status: IncidentStatus, seen: Observation) -> dict[str, o
         return {}
     summary = f"{decay.message} Earlier: {status.summary}"
     if status.opened_at == seen.now:  # the cause that superseded an incident stays first
-        summary = f"{status.summary} Also: {decay.message}"
+        summary = f"{status.summary.rstrip('.')}. Also: {decay.message}"
     return {
         "summary": format_message(summary),
         "state": IncidentState.OPEN,
