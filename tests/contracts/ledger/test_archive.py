@@ -5,7 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import MappingProxyType
@@ -14,6 +14,7 @@ from typing import Any
 import duckdb
 import numpy as np
 import pytest
+from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_sample
 from sluice_ledger.batch import digest_user, join_subjects
@@ -389,8 +390,82 @@ def test_a_damaged_file_is_reported_and_blocks_no_other(site: Site) -> None:
 
     file.unlink()
     assert site.select("request_id") == [("b",)]
+    (marker := site.folder / ".forget-missing").touch()
     ledger.flush_archive()
-    assert ledger.read_archive().archived == 1
+    assert (ledger.read_archive().archived, marker.exists()) == (1, False)
+
+
+def unmount(site: Site) -> ArchivingLedger:
+    """Archive two files, and leave an empty mount point."""
+    ledger = site.open()
+    for part in (of_users()[:500], of_users()[500:]):
+        ledger.append_predictions(part)
+        ledger.flush_archive()
+    site.folder.rename(site.home / "volume")
+    site.folder.mkdir()
+    return ledger
+
+
+def test_missing_files_are_a_problem_and_are_erased_from_when_they_return(site: Site) -> None:
+    ledger = unmount(site)
+
+    assert "lacks 2 of its files" in ledger.erase_subjects(["user-7"]).problem
+    assert ".forget-missing" in ledger.read_archive().problem
+    (site.home / "volume").replace(site.folder)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert (site.select(), ledger.read_archive().problem) == ([(995,)], "")
+
+
+@sqlite_only
+def test_missing_files_are_a_problem_until_they_expire(site: Site) -> None:
+    ledger = unmount(site)
+    for _ in range(2):
+        with pytest.raises(StoreError, match="lacks 2 of its files"):
+            ledger.maintain_archive(is_thorough=True)
+
+    site.clock.turn(32 * DAY)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert (ledger.read_archive().archived, ledger.read_archive().problem) == (0, "")
+
+
+@sqlite_only
+@pytest.mark.parametrize("marker", [".forget-missing", ".other"])
+def test_files_that_are_restored_during_a_pass_are_not_deleted(site: Site, marker: str) -> None:
+    ledger, copies = unmount(site), iter([site.home / "volume"])
+    (site.folder / marker).touch()
+
+    def restore() -> bool:
+        for copy in copies:
+            shutil.copytree(copy, site.folder, dirs_exist_ok=True)
+        return False
+
+    with suppress(StoreError):
+        ledger.maintain_archive(is_thorough=True, should_stop=restore)
+    ledger.maintain_archive(is_thorough=True)
+
+    assert (site.select(), ledger.read_archive().archived) == ([(1000,)], 1000)
+
+
+@sqlite_only
+def test_a_crash_after_an_erasure_has_deleted_a_file_leaves_none_missing(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ledger, delete = site.open(), Folder.delete
+    ledger.append_predictions(of_users()[:1])
+    ledger.flush_archive()
+
+    def crash(folder: Folder, name: str) -> None:
+        delete(folder, name)
+        raise SystemExit
+
+    monkeypatch.setattr(Folder, "delete", crash)
+    with pytest.raises(SystemExit):
+        ledger.erase_subjects(["user-0"])
+    monkeypatch.undo()
+
+    assert not ledger.erase_subjects(["user-0"]).problem
 
 
 @sqlite_only

@@ -21,7 +21,7 @@ def describe_archive(ledger: Ledger, deployment: str) -> tuple[Condition, ...]:
     if not problem and found.waited_seconds > _MAX_WAIT_SECONDS:
         problem = "the archive is over an hour behind; see the ledger's log"
     parts = [
-        f"predictions wait in the database: {problem}"
+        f"the archive is incomplete: {problem}"
         if problem
         else f"all predictions are archived in {found.location}"
     ]

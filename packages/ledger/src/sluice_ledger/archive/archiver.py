@@ -16,7 +16,7 @@ import pyarrow as pa
 from sluice_ledger.aggregate.commit_rows import RowKey
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.catalog import NUMBERS, Catalog
-from sluice_ledger.archive.folder import name_day, name_file
+from sluice_ledger.archive.folder import FORGET_MISSING, name_day, name_file
 from sluice_ledger.archive.outcomes import spell_requests
 from sluice_ledger.batch import ALL_ROWS, sha256_digest
 from sluice_ledger.errors import StoreError
@@ -72,22 +72,31 @@ class Archiver:
                 yield
 
     def reconcile(self, expired_before: float) -> Steps:
-        """Delete expired days, adopt unknown or changed files, and forget missing ones."""
+        """Delete expired days, adopt unknown or changed files, and report missing ones.
+
+        Missing files stay in the index, because their rows may still exist on an unmounted volume.
+        """
         sizes, first_day = self._folder.list_sizes(), name_day(expired_before)
+        may_forget = self._folder.read(FORGET_MISSING) is not None
         known = {
             one[0]: one[1] for one in self._catalog.select("SELECT name, size FROM archive_file")
         }
-        if missing := known.keys() - sizes.keys():
-            logger.warning(
-                "Files are missing from the archive: %d, such as %s", len(missing), min(missing)
-            )
+        missing = {name for name in known.keys() - sizes.keys() if name >= first_day}
+        if missing and may_forget:
+            logger.warning("Forgetting %d missing files, such as %s", len(missing), min(missing))
+        elif missing:
+            self.damaged[self._folder.location] = self._folder.explain_missing(missing)
         for name in sorted(known | sizes):
-            if name < first_day or name in missing:
+            if name < first_day:
                 self._folder.delete(name)
                 self._catalog.forget(name)
-            elif sizes[name] != known.get(name):
+            elif name in missing and may_forget:
+                self._catalog.forget(name)
+            elif name in sizes and sizes[name] != known.get(name):
                 self._clean(name, sizes[name])
             yield
+        if may_forget:
+            self._folder.delete(FORGET_MISSING)
 
     def erase(self, now: float) -> Steps:
         """Rewrite the files that have erased requests or subjects."""

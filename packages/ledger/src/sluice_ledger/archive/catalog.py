@@ -13,7 +13,6 @@ from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive_keys import BUCKETS, find_files, hash_keys, pack_keys
 from sluice_ledger.archive_status import IN_SCOPE
-from sluice_ledger.errors import StoreError
 from sluice_ledger.snapshot import Execute, Rows, Values
 
 NUMBERS: Final = "IN (SELECT CAST(value AS bigint) FROM {elements})"
@@ -59,20 +58,16 @@ class Catalog:
         """Return some or all columns of a file."""
         place = f"{self.folder.location}/{name}"
         if (content := self.folder.read(name)) is None:
-            raise StoreError(
-                f"{place} is missing",
-                hint="restore it, or wait an hour for the ledger to list the archive again",
-                code="ArchiveDamaged",
-            )
+            raise self.folder.explain_missing([name])
         return parquet.parse_file(content, place, list(columns) or None)
 
     def store(self, name: str, table: pa.Table) -> None:
         """Write and register a file, or delete it if it has no rows."""
         if content := parquet.format_file(table) if len(table) else b"":
             self.folder.write(name, content)
-        else:
-            self.folder.delete(name)
         self.register(name, table, len(content))
+        if not content:  # after a crash, an unknown file is adopted, but a missing one is a problem
+            self.folder.delete(name)
 
     def register(self, name: str, table: pa.Table, size: int) -> None:
         """Index a file, and delete the bodies of its blocks in the same transaction."""

@@ -1,7 +1,7 @@
 """The archive's files, in a directory or an S3 bucket."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final
@@ -12,6 +12,8 @@ from sluice_ledger.archive.directory import Directory
 from sluice_ledger.archive.policy import S3
 from sluice_ledger.errors import StoreError
 
+FORGET_MISSING: Final = ".forget-missing"
+"""A user creates this file to confirm once that the missing files are gone for good."""
 _NAME: Final = re.compile(r"date=\d{4}-\d\d-\d\d/\d{12}-[0-9a-f]{32}\.parquet")
 
 
@@ -63,6 +65,15 @@ class Folder:
         """Delete a file if it exists."""
         with self._explain("delete from"):
             self._store.delete(name)
+
+    def explain_missing(self, names: Collection[str]) -> StoreError:
+        """Return the error for files that the ledger has written, but cannot find."""
+        return StoreError(
+            f"the archive {self.location} lacks {len(names):,} of its files, such as {min(names)}",
+            hint="restore them or correct the location, or if they are gone for good, create the"
+            f" empty file {self.location}/{FORGET_MISSING}",
+            code="ArchiveDamaged",
+        )
 
     @contextmanager
     def _explain(self, verb: str) -> Iterator[None]:
