@@ -13,11 +13,15 @@ import sluice
 from sklearn.metrics import accuracy_score
 from sluice.services.approvals.backtests import describe_backtests
 from sluice.services.approvals.sheet import Sheet
+from sluice.services.backtest import command
+from sluice.services.backtest.submissions import read_submissions
 from sluice.services.ci.backtest import add_backtest
 from sluice.services.ci.report import CheckReport, format_report
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import open_rollouts
 from sluice_cli.main import app
+from sluice_ledger.monitoring import DocumentKind
+from sluice_ledger.sqlite.store import SqliteLedger
 from support.console.client import open_console
 from support.eventually import eventually
 from support.file_size_limit import limit_file_size
@@ -124,6 +128,28 @@ def test_harm_fails_the_check_of_a_pull_request(site):
     report = add_backtest(CheckReport(passed=True), file, site.folder / "build", site.target, table)
     assert not report.passed
     assert "labels proved harm" in format_report(report)
+
+
+def test_the_check_of_a_pull_request_is_never_a_trusted_author(site, monkeypatch):
+    open_ledger, roles = command._open_ledger, []
+
+    def open_under_a_policy(installation, _body, **options):
+        def open_role(role):
+            roles.append(role)
+            return installation.open_ledger(role)
+
+        governed = {"status": {"governance": {}}}
+        return open_ledger(SimpleNamespace(open_ledger=open_role), governed, **options)
+
+    monkeypatch.setattr(command, "_open_ledger", open_under_a_policy)
+    file, table = site.folder / "sluice.yaml", str(site.folder / "past.csv")
+    with SqliteLedger(site.target.home / "ledger.db") as ledger:
+        before = read_submissions(ledger, "risk", DocumentKind.TRUSTED_BACKTEST)
+        report = add_backtest(
+            CheckReport(passed=True), file, site.folder / "build", site.target, table
+        )
+        after = read_submissions(ledger, "risk", DocumentKind.TRUSTED_BACKTEST)
+    assert (report.passed, roles, after) == (False, ["training"], before)
 
 
 def test_an_earlier_result_stops_the_rollout_and_reaches_the_approver(site):

@@ -40,6 +40,7 @@ def backtest_here(
     model: str = "",
     model_registry: str = "",
     workspace: Path | None = None,
+    may_be_trusted: bool = True,
 ) -> BacktestResult:
     """Backtest a model. See `run_backtest` for its registry and for the errors."""
     if options.table and options.recorded:
@@ -54,10 +55,15 @@ def backtest_here(
     stable = choose_stable(body).uri
     with (
         installation.open_served_registry(installation.find_workspace(workspace)) as registry,
-        _open_ledger(installation, body) as ledger,
+        _open_ledger(installation, body, may_be_trusted=may_be_trusted) as ledger,
     ):
         place = Place(
-            body=body, spec=spec, registry=registry.uri, ledger=ledger, actor=find_actor(target)
+            body=body,
+            spec=spec,
+            registry=registry.uri,
+            ledger=ledger,
+            actor=find_actor(target),
+            may_be_trusted=may_be_trusted,
         )
         choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
         options = replace(options, project=options.project or _find_project(spec, stable))
@@ -68,11 +74,13 @@ def backtest_here(
 
 
 @contextmanager
-def _open_ledger(installation: Installation, body: Object) -> Iterator[Ledger]:
+def _open_ledger(
+    installation: Installation, body: Object, *, may_be_trusted: bool
+) -> Iterator[Ledger]:
     """Use the trusted token where a policy requires it. The result reports if there is none."""
     with ExitStack() as stack:
         ledger = None
-        if "governance" in body["status"]:
+        if may_be_trusted and "governance" in body["status"]:
             with suppress(ClusterError):
                 ledger = stack.enter_context(installation.open_ledger("backtest"))
         yield ledger or stack.enter_context(installation.open_ledger("training"))

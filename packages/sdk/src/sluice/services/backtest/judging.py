@@ -132,7 +132,9 @@ def build_backtest(trial: Trial, rows: ScoredRows) -> Backtest:
     )
 
 
-def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> BacktestResult:
+def submit(
+    ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str, *, may_be_trusted: bool = True
+) -> BacktestResult:
     """Judge the rows. A result is returned and stored only after it is counted and logged.
 
     Raises:
@@ -170,15 +172,20 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
         return _judge(trial, rows, replace(backtest, submission=number))
 
     result, kinds = count(DocumentKind.BACKTEST, 1), [DocumentKind.BACKTEST]
-    with skip_if_untrusted():  # a training job can empty the first list, but not this one
-        result = count(DocumentKind.TRUSTED_BACKTEST, result.submission)
-        kinds.insert(0, DocumentKind.TRUSTED_BACKTEST)
+    if may_be_trusted:
+        with skip_if_untrusted():  # a training job can empty the first list, but not this one
+            result = count(DocumentKind.TRUSTED_BACKTEST, result.submission)
+            kinds.insert(0, DocumentKind.TRUSTED_BACKTEST)
     ledger.append_audit([_build_event(trial, result, actor)])
     body = BACKTEST.dump_json(replace(backtest, submission=result.submission)).decode()
     for kind in kinds:
         ledger.put_document(DocumentKey(kind=kind, deployment=name, name=result.digest), body)
     is_discounted = trial.is_governed and DocumentKind.TRUSTED_BACKTEST not in kinds
-    if is_discounted and result.effect == _EFFECTS[Verdict.SAFE]:
+    return _discount(result) if is_discounted else result
+
+
+def _discount(result: BacktestResult) -> BacktestResult:
+    if result.effect == _EFFECTS[Verdict.SAFE]:
         return replace(result, effect=f"This result does not shorten its rollout: {UNTRUSTED}.")
     return result
 

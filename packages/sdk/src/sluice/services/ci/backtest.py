@@ -33,6 +33,7 @@ def add_backtest(
             model=f"models:/{name}@{project.registration.alias}",
             model_registry=tracking_uri(workspace),
             workspace=workspace,
+            may_be_trusted=False,  # the author of a pull request chooses the model and the table
         )
     except KNOWN_ERRORS as error:
         return report.model_copy(update={"backtest": (f"Not backtested: {format_message(error)}",)})
