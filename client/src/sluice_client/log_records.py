@@ -92,7 +92,8 @@ def _split_rows(record: dict[str, Any], key: str, values: Any) -> Iterator[tuple
         yield from [(1, _encode(record))] * rows
         return
     columns = {"score": _align("score", record["score"], rows)} if "score" in record else {}
-    columns[key] = values
+    # The ledger would reject a last part that looks like the class probabilities of one row.
+    columns[key] = [[one] for one in values] if key == "score" and rows > RECORD_ROWS else values
     for row in range(0, rows, RECORD_ROWS):
         part = {name: one[row : row + RECORD_ROWS] for name, one in columns.items()}
         yield len(part[key]), _encode({**record, **part, "row": row})

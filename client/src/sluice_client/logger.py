@@ -141,7 +141,8 @@ class PredictionLogger:
                 are consecutive rows. None reports a failure. By default, it is the most probable
                 class according to `score`.
             score: For each row, the probabilities of all classes. One number is the probability of
-                the positive class or, with more than two classes, of the predicted one.
+                the positive class or, with more than two classes, of the predicted one. Without
+                `prediction`, pass the probabilities of one row as `[[0.1, 0.9]]`.
             mirrored: Whether the prediction was discarded instead of being used.
             user: The ID of the end user, or an array that matches an array of request IDs.
             context: The caller and a few inputs, such as `{"caller": "web", "country": "DE"}`. A

@@ -8,6 +8,7 @@ import sluice
 from sluice.services.installation.home import TOKEN_FILE
 from sluice_cli.commands.ledger import app
 from sluice_client import LogStats
+from sluice_client.log_records import RECORD_ROWS
 from sluice_core.types import ActionVerb
 from sluice_ledger.server import local
 from support.log_only import SPLIT, open_site
@@ -115,6 +116,23 @@ def test_scores_need_no_predictions(site):
     assert [one[2:] for one in read_rows(site)] == expected
 
 
+def test_a_flat_list_of_class_probabilities_is_not_read_as_rows(site):
+    site.apply("1")
+    records = [
+        {"request_id": "flat", "score": [0.1, 0.9]},
+        {"request_id": "one", "score": [[0.25, 0.75]]},
+        {"request_id": "two", "score": [[0.25], [0.75]]},
+        {"request_id": "rows", "score": [0.75, 0.75]},
+    ]
+    sent = httpx.post(f"{site.url}/v1/logs?deployment=fraud&version=1", json={"records": records})
+    assert [(one["index"], "[[" in one["reason"]) for one in sent.json()["refused"]] == [(0, True)]
+    found = " ".join(f"{request}{row}={value}" for request, row, value, _ in read_rows(site))
+    assert found == "one0=1 two0=0 two1=1 rows0=1 rows1=1"
+    site.logger.log("fraud", version="1", request_id="flat", score=np.array([0.1, 0.9]))
+    site.logger.log("fraud", version="1", request_id="long", score=np.full(RECORD_ROWS + 2, 0.5))
+    assert site.logger.flush() == LogStats(sent=RECORD_ROWS + 2, dropped=2)
+
+
 def test_the_values_of_a_forecast_are_rows(site):
     site.apply("1", model={"objective": {"goal": "amount"}})
     site.log("1", ["a", "b"], [np.array([1, 2]), None])
@@ -147,6 +165,23 @@ def test_a_table_of_predictions_leads_to_a_verdict(site, client, tmp_path):
     done = CliRunner().invoke(app, [*words, "--home", str(site.home.root)])
     assert done.output == "Logged 2,500 predictions\n"
     assert site.run()["phase"] == "NotRecommended"
+
+
+def test_a_named_column_is_not_combined_with_those_of_another_version(site, client, tmp_path):
+    site.apply()
+    path, header = tmp_path / "log.csv", "request_id,prediction,score,new,new_score"
+    for request, option in (("a", {"score": "new_score"}), ("b", {"prediction": "new"})):
+        path.write_text(f"{header}\n{request},1,0.875,0,0.25\n")
+        with pytest.warns(sluice.SluiceWarning, match="ignored the column"):
+            client.import_logs("fraud", path, version=2, **option)
+    for column, value in (("version", "1"), ("mirrored", "false")):
+        path.write_text(f"{header},{column}\nc,1,0.875,0,0.25,{value}\n")
+        with raises(sluice.InvalidInputError, "InvalidValue", column):
+            client.import_logs(
+                "fraud", path, version=2, mirrored=True, prediction="new", score="new_score"
+            )
+    client.import_logs("fraud", path, version=1, prediction="prediction", score="score")
+    assert read_rows(site) == [("a", 0, "0", 0.75), ("b", 0, "0", None), ("c", 0, "1", 0.875)]
 
 
 def test_a_table_with_mistakes_names_them(site, client, tmp_path):

@@ -120,8 +120,8 @@ class Predictions(Outcomes):
         *,
         version: str | int = "",
         mirrored: bool = False,
-        prediction: str = "prediction",
-        score: str = "score",
+        prediction: str = "",
+        score: str = "",
         encoding: str | None = None,
     ) -> "LogStats":
         """Log a table of predictions for a deployment in log-only mode, like `sluice ledger log`.
@@ -134,7 +134,8 @@ class Predictions(Outcomes):
             version: The version of the rows that name none.
             mirrored: Whether the rows without `mirrored` were discarded instead of being used.
             prediction: The column with the predictions.
-            score: The column with the probabilities.
+            score: The column with the probabilities. If you name neither column, `prediction` and
+                `score` are read. Otherwise, only the named ones are read.
             encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
 
         Raises:

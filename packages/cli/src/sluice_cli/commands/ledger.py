@@ -185,16 +185,17 @@ def log(
     ] = False,
     prediction: Annotated[
         str, typer.Option(metavar="COLUMN", help="column with the class or number")
-    ] = "prediction",
+    ] = "",
     score: Annotated[
         str, typer.Option(metavar="COLUMN", help="column with the positive class's probability")
-    ] = "score",
+    ] = "",
     encoding: EncodingOption = None,
 ) -> None:
     """Log a table of predictions for a deployment in log-only mode. Logging one twice is safe.
 
     The table can be a file, folder, glob pattern or URL, in any format that training reads. An
-    empty prediction counts as a failure of its version.
+    empty prediction counts as a failure of its version. By default, the columns `prediction` and
+    `score` are read. If you name either column, only the named ones are read.
     """
     from sluice.services.labels.log_table import LogTable, format_logged, log_table
 

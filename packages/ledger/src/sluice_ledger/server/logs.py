@@ -30,6 +30,10 @@ MAX_SPLIT_AGE_SECONDS = 60
 MAX_CONTEXT = 16
 _Field = Annotated[str, Field(pattern=r"^\w[\w .-]{0,63}$")]
 _FLOAT_ERROR, _ROUNDING, _THRESHOLD = 1e-5, 0.01, 0.5
+_AMBIGUOUS = (
+    "score could be the class probabilities of one row, or one probability for each row; use a list"
+    " for each row, such as [[0.1, 0.9]] for one row or [[0.1], [0.9]] for two"
+)
 _Row = tuple[str, float | None, str]
 """A prediction, its probability, and why it is invalid. A failure has the prediction ""."""
 _AS_TEXT = BeforeValidator(lambda value: str(value) if type(value) is int else value)
@@ -116,6 +120,9 @@ def store_logs(
     known, now = policy.versions[version], time.time()
     parser, rows, invalid = parser_for(known.target), [], dict[int, Refusal]()
     for index, log in fit.items():
+        if _is_ambiguous(log, known):
+            invalid[index] = Refusal(index=index, reason=_AMBIGUOUS, code="InvalidValue")
+            continue
         is_late = policy.is_split and log.age > MAX_SPLIT_AGE_SECONDS
         tags = tag_context(log.context) if policy.is_split and log.context else None
         for row, (text, confidence, problem) in enumerate(_read_rows(log, known, parser), log.row):
@@ -166,6 +173,13 @@ def _read_policy(ledger: Ledger, deployment: str, version: str) -> LogPolicy:
             code="ObjectNotFound",
         )
     return policy
+
+
+def _is_ambiguous(log: LogIn, known: LoggedVersion) -> bool:
+    """Return whether a flat list of scores is also valid as the probabilities of all classes."""
+    if not (log.has_only_scores and type(log.score) is list and len(known.target.classes) > 1):
+        return False
+    return _read_confidence(log.score, known.target.classes[0], known) is not None
 
 
 def _read_rows(log: LogIn, known: LoggedVersion, parser: LabelParser) -> Iterator[_Row]:

@@ -32,8 +32,9 @@ class LogTable:
     path: str
     version: str = ""
     mirrored: bool = False
-    prediction: str = "prediction"
-    score: str = "score"
+    prediction: str = ""
+    score: str = ""
+    """If either column is named, the other has no default, which may be another version's."""
     encoding: str | None = None
 
 
@@ -80,22 +81,30 @@ def format_logged(stats: LogStats) -> str:
 
 
 def _read_logs(table: LogTable) -> list[_Log]:
-    named = {table.prediction, table.score} - {"prediction", "score"}
-    optional = (table.prediction, table.score, "version", "mirrored", "row", "user")
+    options = {"prediction": table.prediction, "score": table.score}
+    named = {key: column for key, column in options.items() if column}
+    wanted = named or {key: key for key in options}
     columns = Columns(
-        required=("request_id", *sorted(named)), optional=optional, number=table.prediction
+        required=("request_id", *named.values()),
+        optional=(*named.values(), *options, "version", "mirrored", "row", "user"),
+        number=table.prediction or "prediction",
     )
     lines = read_rows(table.path, columns, table.encoding)
-    outputs = {
-        key: column
-        for key, column in (("prediction", table.prediction), ("score", table.score))
-        if any(line.cells[column] for line in lines)
-    }
-    if not outputs:
+    filled = {one for one in {*options, *named.values()} if any(line.cells[one] for line in lines)}
+    if not (outputs := {key: column for key, column in wanted.items() if column in filled}):
         raise LedgerError(
-            f"{table.path}: there are no values in a column {table.prediction} or {table.score}",
+            f"{table.path}: there are no values in a column {' or '.join(wanted.values())}",
             hint=Text("name the column with {--prediction} or {--score}"),
             code="MissingColumn",
+        )
+    for key in filled - {*wanted, *wanted.values()}:
+        warn(
+            Text(
+                "{}: ignored the column {}, because it may belong to another version; to log it,"
+                " specify both {--prediction} and {--score}",
+                table.path,
+                key,
+            )
         )
     return [_parse_log(line, table, outputs) for line in lines]
 
@@ -111,6 +120,8 @@ def _parse_log(line: TableRow, table: LogTable, outputs: dict[str, str]) -> _Log
     if (mirrored := _parse_flag(cells["mirrored"], default=table.mirrored)) is None:
         problem = f"{line.location}: mirrored is {cells['mirrored']!r}"
         raise LedgerError(problem, hint="use true or false", code="InvalidValue")
+    if set(outputs.values()) - set(outputs):
+        _require_options(line, table, version, mirrored=mirrored)
     record: dict[str, Any] = {key: cells[column] or None for key, column in outputs.items()}
     if record.get("score") and (score := parse_number(record["score"])) is not None:
         record["score"] = float(score)
@@ -122,6 +133,20 @@ def _parse_log(line: TableRow, table: LogTable, outputs: dict[str, str]) -> _Log
         "age": _AGE_SECONDS,
     }
     return _Log(line.location, version, record)
+
+
+def _require_options(line: TableRow, table: LogTable, version: str, *, mirrored: bool) -> None:
+    """Reject a row whose `version` or `mirrored` may describe other columns than the named ones."""
+    for column, is_different in (
+        ("version", table.version not in {"", version}),
+        ("mirrored", table.mirrored and not mirrored),
+    ):
+        if is_different:
+            raise LedgerError(
+                f"{line.location}: {column} is {line.cells[column]!r}, but the option differs",
+                hint="omit the option, or remove the column if it describes other predictions",
+                code="InvalidValue",
+            )
 
 
 def _parse_flag(text: str, *, default: bool) -> bool | None:
