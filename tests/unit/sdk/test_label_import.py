@@ -3,6 +3,7 @@
 import sqlite3
 import time
 from contextlib import closing
+from dataclasses import replace
 
 import pyarrow as pa
 import pytest
@@ -12,6 +13,8 @@ from sluice import SluiceWarning, Submission
 from sluice.services.labels.incremental import query_reader, run, sender
 from sluice_cli.commands.ledger import app
 from sluice_ledger.errors import StoreError
+from sluice_ledger.label_health import list_failed_imports
+from sluice_ledger.label_parser import parse_number
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
@@ -193,6 +196,85 @@ def test_an_import_that_stops_working_causes_a_condition_until_it_is_fixed(site)
     site.fail("LabelColumnsChanged")
     assert site.problems == ["ImportFailed"]
     assert (site.load(full=True).new, site.problems) == (1, [])
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_rejected_labels_cause_a_condition_until_a_full_run_accepts_all(site, is_first):
+    if not is_first:
+        site.load()
+    site.add(("r1", "FRAUD", 2), ("r2", "LEGIT", 2))
+    site.fail("RecordsRejected")
+    assert (site.load(), site.problems) == (Submission(), ["ImportFailed"])
+    (message,) = list_failed_imports(site.ledger, time.time())
+    assert ("2 labels" in message, "--full" in message, "FRAUD" in message) == (True, True, False)
+    site.execute("UPDATE outcome SET label = 1")
+    assert (site.load(full=True).new, site.problems) == (2, [])
+
+
+def test_a_resumed_import_does_not_hide_the_rejections_before_its_interruption(site, monkeypatch):
+    site.add(*((f"r{n}", 1, n) for n in range(30)))
+    take, calls = SqliteLedger.take_labels, iter(range(3))
+
+    def reject_then_fail(ledger, labels):
+        if (call := next(calls)) == 2:
+            raise StoreError("the connection was lost", code="DatabaseFailed")
+        return take(ledger, labels if call else [replace(one, label="x") for one in labels])
+
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", reject_then_fail)
+        site.fail("DatabaseFailed")
+    assert (site.load(), site.problems) == (Submission(new=10), ["ImportFailed"])
+
+
+def test_a_tie_with_a_known_file_is_rejected(site):
+    (folder := site.folder / "days").mkdir()
+    site.path = folder
+    (folder / "b.csv").write_text("request_id,label,changed_at\nr0,1,2026-03-02\n")
+    site.load(query="")
+    (folder / "a.csv").write_text("request_id,label,changed_at\nr0,0,2026-03-02\n")
+    assert "neither is newer" in site.fail("RecordsRejected", query="")
+    assert site.labels == {0: 1}
+
+
+def add_amounts(site, count):
+    site.ledger.declare_targets([Target(deployment="price", revision="price-a", classes=())])
+    site.ledger.append_predictions(
+        answered(f"p{n}", "price-a", deployment="price", said=str(n)) for n in range(count)
+    )
+
+
+def read_amounts(site):
+    found = site.ledger.read_labelled("price", "price-a", 0).answers
+    return sorted(parse_number(one.label) for one in found)
+
+
+@pytest.mark.parametrize(
+    ("labels", "source", "expected"),
+    [
+        (["1.234", "12.500", "980,50"], {}, [980.5, 1234, 12500]),
+        (["1,234", "12.500", "980.50"], {}, [12.5, 980.5, 1234]),
+        (["1.250", "12.500"], {}, [1.25, 12.5]),
+        (["1.250", "12.500"], {"decimal": ","}, [1250, 12500]),
+    ],
+)
+def test_the_whole_file_determines_the_thousands_separator(
+    site, monkeypatch, labels, source, expected
+):
+    monkeypatch.setattr("sluice_components.table.batches._TEXT_BYTES", 64)  # a batch for each row
+    add_amounts(site, len(labels))
+    lines = (f"p{n};{one};{'x' * 30}\n" for n, one in enumerate(labels))
+    (file := site.folder / "labels.csv").write_text(f"request_id;label;note\n{''.join(lines)}")
+    site.client.import_labels(file, incremental=True, source=source)
+    assert read_amounts(site) == expected
+
+
+def test_a_query_with_an_ambiguous_number_submits_nothing(site):
+    add_amounts(site, 6)
+    site.add(("p0", "980,50", 0), *((f"p{n}", "7", n) for n in range(1, 5)))
+    site.load()
+    site.add(("p5", "1.234", 5))
+    assert "1234 or 1.234" in site.fail("AmbiguousNumber")
+    assert len(read_amounts(site)) == 5
 
 
 def test_a_delta_table_gives_appended_updated_and_late_rows(site):

@@ -100,7 +100,7 @@ def report_import(ledger: Ledger, name: str, problem: str, now: float) -> None:
 
 
 def list_failed_imports(ledger: Ledger, now: float) -> list[str]:
-    """Return the problem of each import whose last run has failed recently."""
+    """Return the problem of each import that has recently failed or rejected labels."""
     found = (one.imports.values() for one in _read_shared(ledger, _FAILURES, _Failures))
     return [problem for some in found for at, problem in some if _is_recent(at, now)]
 

@@ -21,7 +21,6 @@ from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.table.arrow_types import has_text, to_text
-from sluice_components.table.cells import NumberEvidence, to_plain_numbers
 from sluice_components.table.delimited import iter_rows
 from sluice_components.table.file import HEAD_BYTES, TableFile, find_type, open_content
 from sluice_components.table.format import FileType, TableFormat
@@ -32,6 +31,7 @@ from sluice_components.table.read import open_table, read_places
 from sluice_components.table.workbook import find_further_sheets
 from sluice_ledger.errors import LedgerError
 
+from sluice.services.labels.thousands import ThousandsReader
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
 
@@ -44,9 +44,6 @@ _FRESH_SECONDS: Final = 2.0
 """A file modified more recently than this may still be being written."""
 _JOINTS: Final = re.compile("^[\ufeff\x1a]+", re.MULTILINE)
 """Matches the byte order marks and end-of-file marks left inside concatenated files."""
-_GROUPED: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}(?:[.,][0-9]{3})+(?:[.,][0-9]*)?")
-_OPEN_POINT: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}\.[0-9]{3}")
-"""Matches a number whose point could be a decimal point or a thousands separator."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -342,34 +339,10 @@ class _RowParser:
 
 
 def _read_thousands(rows: list[TableRow], column: str, *, is_text: bool) -> list[TableRow]:
-    """Remove thousands separators: 1.234 is 1234 next to 1000,50, but not next to 0.5.
-
-    In a workbook or in JSON, 1.234 may have been stored as a number, so other cells prove nothing.
-    """
-    texts = [row.cells[column] for row in rows]
-    grouped = [index for index, text in enumerate(texts) if _GROUPED.fullmatch(text)]
-    if not grouped:
-        return rows
-    cells = pa.chunked_array([texts], pa.string())
-    signs = NumberEvidence.count(cells)
-    style = None if signs.comma and signs.point else signs.style
-    if (signs.comma and not (style and is_text)) or (signs.open_comma and not style):
-        _refuse_open_point((rows[index] for index in grouped), column)
-    if style:
-        plain = to_plain_numbers(cells, style)
-        for index in grouped:
-            changed = {**rows[index].cells, column: plain[index].as_py()}
-            rows[index] = replace(rows[index], cells=changed)
-    return rows
-
-
-def _refuse_open_point(rows: Iterable[TableRow], column: str) -> None:
-    for row in rows:
-        if _OPEN_POINT.fullmatch(text := row.cells[column]):
-            raise LedgerError(
-                f"{row.location}: {column} {text!r} is ambiguous, because it could mean"
-                f" {text.replace('.', '')} or {text}",
-                hint="use one decimal separator throughout the file and no thousands separators"
-                " (nothing was submitted)",
-                code="AmbiguousNumber",
-            )
+    cells = pa.chunked_array([[row.cells[column] for row in rows]], pa.string())
+    reader = ThousandsReader(lambda: [cells], is_text=is_text)
+    plain = reader.convert(cells, lambda index: f"{rows[index].location}: {column}")
+    return [
+        row if text == row.cells[column] else replace(row, cells={**row.cells, column: text})
+        for row, text in zip(rows, plain.to_pylist(), strict=True)
+    ]

@@ -17,6 +17,7 @@ from sluice_components.table.layout import fold_name
 from sluice_ledger.errors import LedgerError
 
 from sluice.services.labels.incremental.progress import NO_RANK
+from sluice.services.labels.thousands import ThousandsReader
 
 _REQUIRED: Final = ("request_id", "label", "watermark")
 _TEXTS: Final = (*_REQUIRED, "row", "subject", "deployment")
@@ -68,16 +69,26 @@ class ColumnMatcher:
         self.names = names
         return list(dict.fromkeys(names.values()))
 
-    def convert(self, title: str, table: pa.Table, parts: pa.Array) -> pa.Table:
+    def read_labels(self, title: str, table: pa.Table) -> pa.ChunkedArray:
+        """Return the labels as they are written."""
+        return _read_texts(title, table, self.names["label"])
+
+    def convert(
+        self, title: str, table: pa.Table, parts: pa.Array, numbers: ThousandsReader
+    ) -> pa.Table:
         """Return rows with the last matched header in `SCHEMA`. A missing value is empty text.
 
         A row with neither a label nor a watermark still waits for its outcome, and is left out.
 
         Raises:
-            LedgerError: A column has an unusable type.
+            LedgerError: A column has an unusable type, or a number is ambiguous.
         """
         cells = dict.fromkeys(_TEXTS, pa.repeat("", len(table)))
         cells |= {name: _read_texts(title, table, own) for name, own in self.names.items()}
+        if not _is_number(table[self.names["label"]].type):
+            cells["label"] = numbers.convert(
+                cells["label"], lambda at: f"{title}: {cells['request_id'][at]}: label"
+            )
         if "row" in self.names:  # in batch output, this column comes from the source table
             is_batch = pc.match_substring_regex(
                 cells["request_id"], f"^{BATCH_REQUEST_ID.pattern}$"
@@ -99,6 +110,12 @@ class ColumnMatcher:
                 pc.or_(table[mark].is_valid(), table[self.names["label"]].is_valid())
             )
         return rows
+
+
+def _is_number(kind: pa.DataType) -> bool:
+    return bool(
+        pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind)
+    )
 
 
 def _fold_header(name: str) -> str:

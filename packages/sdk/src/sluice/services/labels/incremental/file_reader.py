@@ -12,18 +12,20 @@ from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.source import Source
 from sluice_components.table.batches import iter_batches
 from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType
 from sluice_components.table.lake_file import LakeFile
-from sluice_components.table.read import find_columns
+from sluice_components.table.read import choose_type, find_columns
 
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
 from sluice.services.labels.incremental.staging import Changes, StagedRows
+from sluice.services.labels.thousands import ThousandsReader
 
 
 def read_files(
     source: Source, columns: ColumnMatcher, before: list[Part], staged: StagedRows
 ) -> Changes:
-    """Stage the new files, and the known ones that may have newer versions of their labels.
+    """Stage the new files, and the known ones that may have newer or tied versions of a label.
 
     Raises:
         SourceError: The table is unavailable or corrupt.
@@ -41,7 +43,7 @@ def read_files(
                 older += pc.sum(pc.less(table["rank"], watermark)).as_py()
                 yield table
         for at, key in enumerate(keys):
-            if key in known and known[key].rank > oldest:
+            if key in known and "watermark" in columns.names and known[key].rank >= oldest:
                 yield from _read_file(files[at], source, columns, at)
 
     with keep_snapshots(), watch_files(Path(), source) as files:
@@ -66,10 +68,17 @@ def _identify(file: TableFile) -> str:
 def _read_file(
     file: TableFile, source: Source, columns: ColumnMatcher, part: int
 ) -> Iterator[pa.Table]:
+    def read_labels() -> Iterator[pa.ChunkedArray]:
+        for batch in iter_batches([file], source, [columns.names["label"]]):
+            yield columns.read_labels(file.name, batch.table)
+
     try:
         names = columns.match(file.name, find_columns(file, source))
+        is_text = choose_type(file, source) is FileType.CSV
+        numbers = ThousandsReader(read_labels, is_text=is_text, stated=source.number_style)
         for batch in iter_batches([file], source, names):
-            yield columns.convert(file.name, batch.table, pa.repeat(part, len(batch.table)))
+            parts = pa.repeat(part, len(batch.table))
+            yield columns.convert(file.name, batch.table, parts, numbers)
     except SourceError as error:
         if error.code != "NoRows":  # a day without labels is normal
             raise

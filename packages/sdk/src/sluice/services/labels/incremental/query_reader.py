@@ -20,6 +20,7 @@ from sluice_ledger.label_parser import parse_number
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.progress import POSITIONS, Part
 from sluice.services.labels.incremental.staging import Changes, StagedRows
+from sluice.services.labels.thousands import ThousandsReader
 
 OVERLAP_ROWS: Final = 10_000
 """The newest known rows are read again with any new ones. Most late commits are among them, and a
@@ -87,6 +88,10 @@ class _RangeQuery:
         mark, label = (
             f"labels.{quote(columns.names.get(one, one))}" for one in ("watermark", "label")
         )
+        self._numbers = ThousandsReader(
+            self._read_labels, is_text=False, stated=source.number_style
+        )
+        self._quote = quote
         self._has_outcome = f"{mark} IS NOT NULL OR {label} IS NOT NULL"
         self._after = [f"{mark} > {_quote(one.key)}" for one in ranges]
         cases = [f"WHEN {test} THEN {at}" for at, test in enumerate(self._after, 1)]
@@ -106,7 +111,14 @@ class _RangeQuery:
         with closing(iter_query(self._address, query)) as tables:
             for table in tables:
                 self._columns.match(self._title, table.column_names[1:])
-                yield self._columns.convert(self._title, table, table[0].cast(pa.int64()))
+                parts = table[0].cast(pa.int64())
+                yield self._columns.convert(self._title, table, parts, self._numbers)
+
+    def _read_labels(self) -> Iterator[pa.ChunkedArray]:
+        """Yield the labels of all ranges, because the new rows may not show the number format."""
+        query = f"SELECT DISTINCT labels.{self._quote(self._columns.names['label'])} {self._from}"
+        for table in iter_query(self._address, query):
+            yield self._columns.read_labels(self._title, table)
 
 
 def _quote(watermark: str) -> str:

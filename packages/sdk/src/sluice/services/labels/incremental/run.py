@@ -1,12 +1,12 @@
 """Runs an import once or at an interval, and reports the result."""
 
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from time import sleep
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from sluice_base.text import Text, join_texts
 from sluice_client import Submission
@@ -41,6 +41,9 @@ from sluice.services.labels.incremental.staging import stage_rows
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
+
+_REJECTED: Final = "rejected-"
+"""The prefix of the record of rejected labels, which a successful run does not clear."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,8 +85,17 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     options = [request.source.title, request.watermark, request.correct, request.deployment]
     name = place + digest_json(options)[-16:]
     store = ProgressStore(ledger, name)
+
+    def record_rejections(report: ImportReport) -> None:
+        if count := report.counts["rejected"] + report.counts["contradicting"]:
+            problem = (
+                f"The import of labels from {address} rejected {format_count(count, 'label')}. Fix"
+                " the cause that its log names, and run it once with --full"
+            )
+            report_import(ledger, _REJECTED + name, problem, time.time())
+
     try:
-        report = _run(ledger, request, store)
+        report = _run(ledger, request, store, record_rejections)
     except KNOWN_ERRORS as error:
         code = getattr(error, "code", type(error).__name__)  # its message may quote data
         if not store.is_new and code != "ConcurrentImport":
@@ -92,12 +104,21 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
                 report_import(ledger, name, problem, time.time())
         raise
     # A new import from the same address is usually the corrected form of a failed one.
-    report_import(ledger, place if store.is_new else name, "", time.time())
+    fixed = place if store.is_new else name
+    report_import(ledger, fixed, "", time.time())
+    if store.is_new or request.full:  # only these runs have seen every row
+        report_import(ledger, _REJECTED + fixed, "", time.time())
+        record_rejections(report)
     _warn_about(report)
     return report
 
 
-def _run(ledger: Ledger, request: LabelImport, store: ProgressStore) -> ImportReport:
+def _run(
+    ledger: Ledger,
+    request: LabelImport,
+    store: ProgressStore,
+    before_save: Callable[[ImportReport], None],
+) -> ImportReport:
     source, before = request.source, Progress() if request.full else store.loaded
     is_remote_file = not source.is_local and is_in_store(source.path)
     is_query = source.query and find_kind(Path(), source) is SourceKind.DATABASE
@@ -114,7 +135,13 @@ def _run(ledger: Ledger, request: LabelImport, store: ProgressStore) -> ImportRe
         progress = Progress(columns=columns.names, parts=changes.parts)
         correct = request.correct or bool(request.watermark)
         report = send_labels(
-            ledger, staged, progress, store, correct=correct, deployment=request.deployment
+            ledger,
+            staged,
+            progress,
+            store,
+            correct=correct,
+            deployment=request.deployment,
+            before_save=before_save,
         )
     report.counts["behind"] = changes.behind
     return report

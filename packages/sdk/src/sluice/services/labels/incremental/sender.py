@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby, islice
 from operator import itemgetter
@@ -65,8 +65,11 @@ def send_labels(
     *,
     correct: bool,
     deployment: str,
+    before_save: Callable[[ImportReport], None],
 ) -> ImportReport:
     """Submit what the ledger lacks. After a crash, it ignores the batch that is sent again.
+
+    Later runs skip the rows before a saved position, so `before_save` must record their problems.
 
     Raises:
         LedgerError: The ledger is unavailable, or another run has started.
@@ -74,6 +77,7 @@ def send_labels(
     report, sent = ImportReport(), [one.sent for one in progress.parts]
 
     def save(position: int) -> None:
+        before_save(report)
         for part in progress.parts:
             part.sent = max(part.sent, position)
         store.save(progress)
